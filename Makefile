@@ -87,9 +87,9 @@ container: wheel ## build a container image from Debian packages, without a base
 # The quick tests install nothing, so their npm packages are part of the set-up.
 $(VENV)/.npm: clients/js/package-lock.json | $(VENV)/.tools
 	@command -v npm >/dev/null || exit 0; \
-	PYTHONPATH=tests $(BIN)/python -c 'from harness.npm import compiler; compiler()' && touch $@
+	PYTHONPATH=tests $(BIN)/python -c 'from harness.programs.npm import compiler; compiler()' && touch $@
 
-# tests/harness/suites.py defines the suites. If ARGS names tests, only those run. Other ARGS are options for pytest.
+# tests/harness/suite/suites.py defines the suites. If ARGS names tests, only those run. Other ARGS are options for pytest.
 NAMED_TESTS = $(filter tests tests/% ./tests/% benches benches/% $(CURDIR)/%,$(ARGS))
 LAST_RELEASE_TESTS := tests/compat/test_last_release.py
 # Each run writes the result and the duration of every test to target/reports.
@@ -111,7 +111,7 @@ test-slow: $(VENV)/.tools ## run the other tests: simulations, real processes, n
 
 .PHONY: .test-packages .test-programs .test-alone .test-background .test-processes .test-browser .test-last-release
 .test-packages .test-programs:
-	PYTHONPATH=tests $(BIN)/python -m harness.prepare $(@:.test-%=%)
+	PYTHONPATH=tests $(BIN)/python -m harness.programs.prepare $(@:.test-%=%)
 .test-alone .test-release-alone .test-background:
 	$(PYTEST_SUITE) $(@:.test-%=%) --benchmark-disable tests benches
 .test-processes:

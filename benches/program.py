@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Final
 
 from benches.targets import BENCHMARKS, ROOT
-from harness.namespaces import machine_network
+from harness.networks.namespaces import machine_network
 from palaver.errors import PalaverError
 
 INTERRUPTED: Final = 128 + signal.SIGINT

@@ -28,7 +28,7 @@ from palaver.settings.live import RELOADABLE
 sys.path.append(str(Path(__file__).resolve().parent.parent / "tests"))
 
 from compat.surface import NODE_PACKAGES, PACKAGES, exported
-from harness import failure_table
+from harness.histories import failure_table
 from harness.livekit.scenarios import BROWSER_FEATURES, FEATURES
 from harness.livekit.server_scenarios import SERVER_FEATURES
 from harness.livekit.server_sdks import SERVER_SDKS

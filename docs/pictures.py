@@ -15,9 +15,9 @@ from playwright.async_api import Page, expect
 DOCS = Path(__file__).resolve().parent
 sys.path.insert(0, str(DOCS.parent / "tests"))
 
-from harness.browser import chromium, participant  # noqa: E402
-from harness.meeting_page import join_url  # noqa: E402
-from harness.node import running_node  # noqa: E402
+from harness.browsers.browser import chromium, participant  # noqa: E402
+from harness.browsers.meeting_page import join_url  # noqa: E402
+from harness.processes.node import running_node  # noqa: E402
 
 PEOPLE = {"alice": 160, "bob": 215, "carol": 35, "dora": 285}
 """Hue of the background by participant, in degrees."""

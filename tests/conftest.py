@@ -16,8 +16,8 @@ import structlog
 from aiohttp import web_app
 from hypothesis import HealthCheck, settings
 
-from harness.failing_disk import FailingDisk, build_failing_disk
-from harness.waiting import TIMEOUT_FACTOR
+from harness.processes.failing_disk import FailingDisk, build_failing_disk
+from harness.suite.waiting import TIMEOUT_FACTOR
 from palaver.observe.logs import _VERBOSE_LIBRARIES, LogHandler
 
 settings.register_profile(

@@ -1,6 +1,6 @@
 """The deployments of docs/one-server.md and docs/production.md, installed today and restarted with their clocks ahead.
 
-PALAVER_WHEEL may name a wheel for the single server, as in harness.installation.
+PALAVER_WHEEL may name a wheel for the single server, as in harness.deployment.installation.
 """
 
 from __future__ import annotations
@@ -18,15 +18,15 @@ from typing import Any
 
 import pytest
 
-from harness.clock_ahead import DAY, TWO_YEARS, assert_is_ahead
-from harness.host_network import HostNetwork, needs_hosts
-from harness.machine import Machine, needs_machines
-from harness.manual import ROOT
-from harness.one_server import DOMAIN, READY, UNIT, Server, running_server
-from harness.pebble import needs_pebble
-from harness.production_site import NODES, PAGE, Site, prepared_site
-from harness.waiting import wait_until
-from harness.wheel_user import TONE_HERTZ
+from harness.deployment.machine import Machine, needs_machines
+from harness.deployment.one_server import DOMAIN, READY, UNIT, Server, running_server
+from harness.deployment.production_site import NODES, PAGE, Site, prepared_site
+from harness.networks.host_network import HostNetwork, needs_hosts
+from harness.processes.clock_ahead import DAY, TWO_YEARS, assert_is_ahead
+from harness.programs.manual import ROOT
+from harness.releases.wheel_user import TONE_HERTZ
+from harness.services.pebble import needs_pebble
+from harness.suite.waiting import wait_until
 
 pytestmark = [needs_hosts(), needs_machines(), pytest.mark.release, pytest.mark.timeout(900)]
 MONTH = 30 * DAY
@@ -38,9 +38,9 @@ WARNING_METRIC = re.compile(r'palaver_node_attention\{.*kind="certificate".*\} 1
 
 
 async def try_call(machine: Machine, *tokens: str, python: str = "/opt/palaver/bin/python") -> dict[str, Any]:
-    """Let two users with these tokens call each other from a machine, and return the result of harness/aged_user.py."""
+    """Let two users with these tokens call each other from a machine, and return the result of harness/releases/aged_user.py."""
     for program in ("aged_user.py", "wheel_user.py"):
-        shutil.copy(ROOT / "tests/harness" / program, machine.home)
+        shutil.copy(ROOT / "tests/harness/releases" / program, machine.home)
     output = await machine.run(f"{python} /root/aged_user.py wss://{DOMAIN}/v1 {' '.join(tokens)}")
     result: dict[str, Any] = json.loads(output.splitlines()[-1])
     return result

@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from harness.plane import Stage
-from harness.program_import import import_program
+from harness.programs.program_import import import_program
+from harness.simulation.plane import Stage
 from palaver import cluster, gateway, signaling
 from palaver.core import _native
 from palaver.features.leases.table import RoomLeases

@@ -1,7 +1,7 @@
 """The real container image, under Docker's own Compose and as the containers of the Helm chart.
 
 These tests exist only if PALAVER_WHEEL names a wheel, as in the step `containers` of `make release-check`. They need root, the
-network, micromamba, and the Debian packages that harness/container_images.py lists. CI only imitates containers, in
+network, micromamba, and the Debian packages that harness/deployment/container_images.py lists. CI only imitates containers, in
 tests/integration/deployment.
 """
 
@@ -22,16 +22,16 @@ from typing import Any
 import jwt
 import pytest
 
-from harness.chart import needs_go
-from harness.chart_pods import PODS, ChartPods
-from harness.clock_ahead import assert_is_ahead, build_clock_library
-from harness.compose_project import NODES, PROXY_AUTHORITY, ComposeProject, container_of
-from harness.container_engine import SITE, ContainerEngine, running_engine
-from harness.container_images import IMAGE, RECORDING_IMAGE, build_images, prepare_cache
-from harness.host_network import needs_hosts
-from harness.operator import ADMIN_TOKEN, parse_metrics
-from harness.waiting import TIMEOUT_SECONDS, poll_until, wait_until
-from harness.wheel_user import TONE_HERTZ, listen, watch
+from harness.clients.operator import ADMIN_TOKEN, parse_metrics
+from harness.deployment.chart import needs_go
+from harness.deployment.chart_pods import PODS, ChartPods
+from harness.deployment.compose_project import NODES, PROXY_AUTHORITY, ComposeProject, container_of
+from harness.deployment.container_engine import SITE, ContainerEngine, running_engine
+from harness.deployment.container_images import IMAGE, RECORDING_IMAGE, build_images, prepare_cache
+from harness.networks.host_network import needs_hosts
+from harness.processes.clock_ahead import assert_is_ahead, build_clock_library
+from harness.releases.wheel_user import TONE_HERTZ, listen, watch
+from harness.suite.waiting import TIMEOUT_SECONDS, poll_until, wait_until
 from palaver.client import connect
 from palaver.rtc.patterns import TestPicture, TestTone
 

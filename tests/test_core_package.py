@@ -19,16 +19,16 @@ import pytest
 
 import palaver
 import palaver_core
-from harness.command import clean_environ
-from harness.manual import code_blocks
-from harness.namespaces import machine_network
-from harness.waiting import TIMEOUT_SECONDS
-from harness.wheels import CORE_PROJECT, ROOT, core_wheel, node_wheel
+from harness.networks.namespaces import machine_network
+from harness.processes.command import clean_environ
+from harness.programs.manual import code_blocks
+from harness.releases.wheels import CORE_PROJECT, ROOT, core_wheel, node_wheel
+from harness.suite.waiting import TIMEOUT_SECONDS
 from palaver import core, native
 from palaver.core import _native, aliases
 
 HELLO = ROOT / "examples/core/hello.py"
-USER_PROGRAMS = ROOT / "tests/harness/core_user.py"
+USER_PROGRAMS = ROOT / "tests/harness/releases/core_user.py"
 SIMULATOR = {"simulate", "simulation_scenarios"}
 NODE_ONLY = {*native.__all__, *aliases.__all__, *SIMULATOR, "FrameError", "MediaKind", "MessageSizeError"}
 MAX_INSTALLED_BYTES = 10_000_000

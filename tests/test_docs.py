@@ -1,6 +1,6 @@
 """The commands, flags, settings, variables and Make targets that the documentation names exist.
 
-Other tests run the programs of the documentation (harness/manual.py).
+Other tests run the programs of the documentation (harness/programs/manual.py).
 """
 
 from __future__ import annotations

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from harness.process import write_settings
+from harness.processes.process import write_settings
 
 SERVE = """
 import os, signal

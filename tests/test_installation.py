@@ -1,4 +1,4 @@
-"""The features of a node in one installation as users have it; see harness/installation.py.
+"""The features of a node in one installation as users have it; see harness/deployment/installation.py.
 
 CI runs the first test with the source tree, and the step `installation` of `make release-check` runs all with the real wheel.
 To add a feature, write a test with the marker `release`, the fixture `service`, and a room of its own.
@@ -16,14 +16,14 @@ import av
 import pytest
 import pytest_asyncio
 
-from harness.host_network import needs_hosts
-from harness.installation import RECORDINGS, Installation, running_installation
-from harness.machine import needs_machines
-from harness.manual import code_blocks
-from harness.mp4 import Mp4
-from harness.object_store import needs_store
-from harness.waiting import TIMEOUT_SECONDS, wait_until
-from harness.wheel_user import TONE_HERTZ, listen, watch
+from harness.deployment.installation import RECORDINGS, Installation, running_installation
+from harness.deployment.machine import needs_machines
+from harness.networks.host_network import needs_hosts
+from harness.programs.manual import code_blocks
+from harness.releases.wheel_user import TONE_HERTZ, listen, watch
+from harness.rtc.mp4 import Mp4
+from harness.services.object_store import needs_store
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import RequestRefused, connect
 from palaver.rtc.patterns import TestPicture, TestTone
 

@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-from harness.program_import import import_program
+from harness.programs.program_import import import_program
 
 pytestmark = pytest.mark.untimed
 

@@ -17,8 +17,8 @@ from pathlib import Path
 
 import pytest
 
-from harness.namespaces import machine_network
-from harness.program_import import import_program
+from harness.networks.namespaces import machine_network
+from harness.programs.program_import import import_program
 
 ROOT = Path(__file__).parent.parent
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]

@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from harness.manual import code_blocks
-from harness.program_import import import_program
+from harness.programs.manual import code_blocks
+from harness.programs.program_import import import_program
 
 pytestmark = pytest.mark.quick
 

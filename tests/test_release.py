@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from harness.program_import import import_program
+from harness.programs.program_import import import_program
 
 ROOT = Path(__file__).parent.parent
 release = import_program("release")

@@ -19,8 +19,8 @@ from tools import release_check
 from tools.release_check_inputs import RESULTS_FILE, Commit
 from tools.release_check_results import Entry, ResultsFile
 
-from harness.program_import import ROOT, import_program
-from harness.runner import REPETITION
+from harness.programs.program_import import ROOT, import_program
+from harness.suite.runner import REPETITION
 
 pytestmark = [pytest.mark.quick, pytest.mark.untimed]
 

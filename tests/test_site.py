@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from compat.surface import NODE_PACKAGES, PACKAGES, exported
-from harness.program_import import import_program
+from harness.programs.program_import import import_program
 from palaver import core
 
 pytestmark = pytest.mark.untimed

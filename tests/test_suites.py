@@ -16,17 +16,17 @@ import pytest
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
-from harness.counters import Above, assert_counters
-from harness.delays import SEED_VARIABLE
-from harness.fork_server import ForkedProcess
-from harness.host_network import missing_requirement
-from harness.namespaces import machine_network
-from harness.operator import ask
-from harness.process import serving_process
-from harness.program_import import import_program
-from harness.skips import EXPECTED_SKIPS
-from harness.uses import TIMERS
-from harness.wait_monitor import Sample, longest_waits
+from harness.clients.operator import ask
+from harness.networks.host_network import missing_requirement
+from harness.networks.namespaces import machine_network
+from harness.processes.counters import Above, assert_counters
+from harness.processes.process import serving_process
+from harness.programs.program_import import import_program
+from harness.suite.delays import SEED_VARIABLE
+from harness.suite.fork_server import ForkedProcess
+from harness.suite.skips import EXPECTED_SKIPS
+from harness.suite.uses import TIMERS
+from harness.suite.wait_monitor import Sample, longest_waits
 from palaver.settings import ClusterSettings
 
 pytestmark = pytest.mark.untimed
@@ -42,7 +42,15 @@ def run_pytest(project: Path, files: dict[str, str], *options: str) -> subproces
         (project / name).parent.mkdir(parents=True, exist_ok=True)
         (project / name).write_text(f"import os, pytest\n{text}")
     (project / "pytest.ini").write_text(f"[pytest]\npythonpath = {ROOT / 'tests'}\nmarkers = slow\n  newest\n  release")
-    plugins = ("--disable-plugin-autoload", "-p", "pytest_timeout", "-p", "harness.suites", "-p", "harness.skips")
+    plugins = (
+        "--disable-plugin-autoload",
+        "-p",
+        "pytest_timeout",
+        "-p",
+        "harness.suite.suites",
+        "-p",
+        "harness.suite.skips",
+    )
     command = [sys.executable, "-m", "pytest", "-v", *plugins, *options]
     environment = {name: value for name, value in os.environ.items() if not name.startswith("PYTEST_")}
     return subprocess.run(command, cwd=project, env=environment, capture_output=True, text=True)
@@ -226,7 +234,7 @@ def test_each_test_process_has_its_own_ports_and_can_return_to_the_network_of_th
     ):
         test = f"""
 import socket
-from harness.namespaces import machine_network
+from harness.networks.namespaces import machine_network
 
 def test_ports():
     for address in {ours.getsockname()}, {outside.getsockname()}:
@@ -280,4 +288,4 @@ def test_no_test_of_real_nodes_asserts_on_counters_without_waiting() -> None:
     reading = re.compile(r'^ *assert .*(\b(metrics|stats|counters)\(| in \(await \S+\("/metrics"\)).*', re.MULTILINE)
     files = [file for folder in ("integration", "browser") for file in (ROOT / "tests" / folder).rglob("test_*.py")]
     found = [f"{file.name}: {line[0].strip()}" for file in files for line in reading.finditer(file.read_text("utf-8"))]
-    assert files and not found, "use harness.counters"
+    assert files and not found, "use harness.processes.counters"

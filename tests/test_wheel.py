@@ -20,14 +20,14 @@ from typing import Any
 import pytest
 
 import palaver
-from harness import wheel_user
-from harness.barrier import catch_up
-from harness.command import clean_environ
-from harness.media import LOOPBACK, Sink
-from harness.process import NodeProcess, serving_process
-from harness.service import ONE_SERVER_UNIT
-from harness.waiting import TIMEOUT_SECONDS
-from harness.wheels import node_wheel
+from harness.clients.barrier import catch_up
+from harness.deployment.service import ONE_SERVER_UNIT
+from harness.processes.command import clean_environ
+from harness.processes.process import NodeProcess, serving_process
+from harness.releases import wheel_user
+from harness.releases.wheels import node_wheel
+from harness.rtc.media import LOOPBACK, Sink
+from harness.suite.waiting import TIMEOUT_SECONDS
 from palaver.client import Client, connect
 from palaver.rtc.patterns import TestPicture
 

@@ -14,8 +14,8 @@ from tools.release_check_inputs import changed_files
 from tools.release_check_results import COMMIT_DIGITS, WHOLE, Entry, Outcome, ResultsFile
 from tools.release_check_runner import Plan
 
-from harness.runner import REPETITION
-from harness.skips import EXPECTED_SKIPS
+from harness.suite.runner import REPETITION
+from harness.suite.skips import EXPECTED_SKIPS
 
 Report = pytest.TestReport | pytest.CollectReport
 

@@ -62,7 +62,7 @@ class Tests(NamedTuple):
     """Function that returns a note for the report, or raises StepFailed."""
     options: tuple[str, ...] = ()
     expected_skips: tuple[str, ...] = ()
-    """Reasons for a skip that the part accepts in addition to those of tests/harness/skips.py."""
+    """Reasons for a skip that the part accepts in addition to those of tests/harness/suite/skips.py."""
 
 
 Part = Program | Tests

@@ -16,7 +16,7 @@ from contextlib import ExitStack
 from typing import Final, NamedTuple
 
 from benches.common.page import ROOT
-from harness.shaped_link import ShapedLink, missing_requirement
+from harness.networks.shaped_link import ShapedLink, missing_requirement
 from palaver.core import AsyncCluster, BroadcastReceived, BroadcastsLost
 
 ORIGIN, READER = "10.77.0.1", "10.77.0.2"

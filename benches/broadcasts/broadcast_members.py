@@ -21,7 +21,7 @@ from typing import Any, Final, NamedTuple
 
 from benches.common.page import ROOT
 from benches.program import WorkMissing
-from harness.waiting import TIMEOUT_SECONDS, poll_until
+from harness.suite.waiting import TIMEOUT_SECONDS, poll_until
 from palaver.core import (
     AsyncCluster,
     BroadcastReceived,

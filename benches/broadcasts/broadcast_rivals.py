@@ -19,7 +19,7 @@ from typing import Final
 
 from benches.broadcasts.broadcast_members import TIMEOUT, Member
 from benches.common.gateway_tls import HOST, issue_certificate
-from harness.venvs import python_with
+from harness.programs.venvs import python_with
 
 LENGTH_BYTES: Final = 4
 BUFFER_BYTES: Final = 64 << 10

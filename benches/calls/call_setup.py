@@ -28,10 +28,10 @@ from benches.common.loaded_node import ADMIN_API, print_progress
 from benches.common.page import Check, check_bars, options, print_results
 from benches.common.ratio import Ratio, format_ratio
 from benches.program import WorkMissing
-from harness.process import NodeProcess, serving_process
-from harness.raw_client import connected_client
-from harness.scripted_calls import CallerFactory, CallFailed, LiveKitCaller, PalaverCaller, scripted_call
-from harness.video_measurements import NATIVE
+from harness.clients.raw_client import connected_client
+from harness.processes.process import NodeProcess, serving_process
+from harness.rtc.scripted_calls import CallerFactory, CallFailed, LiveKitCaller, PalaverCaller, scripted_call
+from harness.rtc.video_measurements import NATIVE
 
 PROTOCOLS: Final = {
     "palaver": "Palaver's protocol",

@@ -31,7 +31,7 @@ from benches.common.loaded_node import LoadedNode, print_progress
 from benches.common.page import Check, Section, describe_origin, options, report
 from benches.common.pairs import LOAD_CORE
 from benches.media.media_doors import LOOPBACK, NATIVE
-from harness.waiting import wait_until
+from harness.suite.waiting import wait_until
 from palaver.bench.server_process import ServerProcess
 from palaver.client import TestTone, connect
 from palaver.observe.memory_usage import private_bytes

@@ -21,13 +21,13 @@ from statistics import median
 from typing import NamedTuple
 
 from benches.common.page import Row, Section, check_condition, describe_origin, options, report
+from harness.clients.operator import ADMIN_TOKEN
 from harness.livekit.agent_calls import AGENT_TIMEOUT_SECONDS, BUSY_MACHINE, Call, count_workers, voice_call
 from harness.livekit.agent_workers import sdk_worker
-from harness.operator import ADMIN_TOKEN
-from harness.process import NodeProcess, serving_process
-from harness.settings import KEY_ID, SECRET
-from harness.video_measurements import NATIVE
-from harness.waiting import poll_until
+from harness.processes.process import NodeProcess, serving_process
+from harness.processes.settings import KEY_ID, SECRET
+from harness.rtc.video_measurements import NATIVE
+from harness.suite.waiting import poll_until
 from palaver.features.agents.jobs import ROOM_AGENT
 from palaver.server import make_token
 

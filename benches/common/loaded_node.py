@@ -18,7 +18,7 @@ from benches.common.page import ROOT
 from benches.common.server import PEERS, SERVER_CORE, STOP_SECONDS
 from benches.common.tuned_paths import read_totals, require_tuned_paths
 from benches.program import WorkMissing
-from harness.process import NodeProcess
+from harness.processes.process import NodeProcess
 from palaver.bench.load_test import LoadTestRun, RunMeasurement
 from palaver.bench.plan import PhaseDurations, Plan
 from palaver.bench.plan_builder import JOIN_TOKENS, build_plan

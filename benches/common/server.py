@@ -9,7 +9,7 @@ from collections.abc import Collection
 from pathlib import Path
 
 from benches.common.page import ROOT
-from harness.waiting import poll_until
+from harness.suite.waiting import poll_until
 
 PEERS = ROOT / ".peers" / "gateway"
 """Directory of the installed servers and of the logs of nodes. Git ignores the directory."""

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 from benches.program import WorkMissing
-from harness.operator import metrics
+from harness.clients.operator import metrics
 
 MIN_SHARE: Final = 0.9
 """Lowest share of the tuned path. The first requests of a connection, and a few unusual ones, take the other path."""

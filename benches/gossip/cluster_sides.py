@@ -16,9 +16,9 @@ from typing import Protocol
 
 from benches.common.page import ROOT
 from benches.program import fetch_package
-from harness.host_cluster import HostCluster, host_cluster
-from harness.host_network import HostNetwork
-from harness.waiting import poll_until
+from harness.networks.host_cluster import HostCluster, host_cluster
+from harness.networks.host_network import HostNetwork
+from harness.suite.waiting import poll_until
 
 PEERS = ROOT / ".peers"
 

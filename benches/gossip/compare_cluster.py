@@ -25,7 +25,7 @@ from benches.common.page import Row, Section, describe_origin, options, report
 from benches.common.ratio import format_ratio
 from benches.gossip.cluster_sides import CLUSTERS, ClusterUnderTest, serf_program
 from benches.program import Skipped
-from harness.host_network import missing_requirement
+from harness.networks.host_network import missing_requirement
 from palaver.bench.server_process import ServerProcess
 
 NODES = 20

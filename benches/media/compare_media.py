@@ -46,8 +46,8 @@ from benches.media.media_doors import LOOPBACK, NATIVE, RIVALS, ROOM, MediaSigna
 from benches.media.media_floor import KernelFloor
 from benches.media.media_pages import change_layers
 from benches.program import MIN_ARRIVED, Skipped, WorkMissing
-from harness.browser import chromium_path
-from harness.uses import require
+from harness.browsers.browser import chromium_path
+from harness.suite.uses import require
 from palaver.bench.load_test import raise_file_limit
 from palaver.bench.server_process import ServerProcess
 

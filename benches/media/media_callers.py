@@ -10,7 +10,7 @@ from types import TracebackType
 from msgspec import Struct, convert
 
 from benches.program import WorkMissing
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 
 POLL_SECONDS = 0.05
 """Time between two questions to the callers, in seconds. More questions would disturb the measurement."""

@@ -12,9 +12,9 @@ from typing import Final
 
 from benches.media.media_callers import Callers, ReceivedVideo, Refused
 from benches.media.media_doors import LOOPBACK, PalaverSignaling
-from harness.cluster import ClusterNode
-from harness.failover_calls import call_over_media_servers, room_on_loopback, select_media_node
-from harness.video_measurements import ROOM, joined_client, longest_freeze, media_node_of, send_video
+from harness.histories.failover_calls import call_over_media_servers, room_on_loopback, select_media_node
+from harness.processes.cluster import ClusterNode
+from harness.rtc.video_measurements import ROOM, joined_client, longest_freeze, media_node_of, send_video
 
 VIDEO_BITRATE: Final = 1_000_000
 SETTLE_SECONDS: Final = 2.0

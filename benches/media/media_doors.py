@@ -19,7 +19,7 @@ from benches.common.page import ROOT
 from benches.common.server import Server
 from benches.media import janus
 from benches.media.media_callers import Callers, Refused
-from harness.ports import free_port
+from harness.networks.ports import free_port
 from palaver.client import Client, connect
 from palaver.sdp import Description
 from palaver.settings.addresses import host_addresses

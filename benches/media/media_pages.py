@@ -6,7 +6,7 @@ from contextlib import AsyncExitStack
 from typing import Final
 
 from benches.common.loaded_node import LoadedNode
-from harness.browser import BrowserClient, chromium
+from harness.browsers.browser import BrowserClient, chromium
 
 ROOM: Final = "meeting"
 

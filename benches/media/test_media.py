@@ -6,7 +6,7 @@ import pytest
 
 from benches.common.page import ROOT
 from benches.media.compare_media import Bench, BenchSize, measure
-from harness.suites import for_release
+from harness.suite.suites import for_release
 
 pytestmark = pytest.mark.measured_gaps
 

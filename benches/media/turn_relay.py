@@ -32,8 +32,8 @@ from benches.common.gateway_tls import HOST, Certificate, issue_certificate
 from benches.common.page import Row, Section, check_condition, describe_origin, options, report
 from benches.common.ratio import Ratio
 from benches.common.server import SERVER_CORE, Server
-from harness.ports import free_port
-from harness.waiting import TIMEOUT_SECONDS
+from harness.networks.ports import free_port
+from harness.suite.waiting import TIMEOUT_SECONDS
 from palaver.native import TlsServerConfig, TlsStream, TurnServer
 
 SECRET: Final = "secret of the TURN benchmark"

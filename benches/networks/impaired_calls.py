@@ -35,14 +35,14 @@ from playwright.async_api import JSHandle, Page, Route
 from benches.common.page import ROOT
 from benches.program import WorkMissing
 from benches.servers.rival_servers import build_clients
-from harness.browser import KEPT
-from harness.host_network import HostNetwork
-from harness.npm import CLIENT, installed
-from harness.process import serving_process
-from harness.settings import KEY_ID, SECRET
-from harness.shaped_call import chromium_on_host
-from harness.shaped_link import ShapedLink
-from harness.waiting import TIMEOUT_SECONDS, poll_until
+from harness.browsers.browser import KEPT
+from harness.browsers.shaped_call import chromium_on_host
+from harness.networks.host_network import HostNetwork
+from harness.networks.shaped_link import ShapedLink
+from harness.processes.process import serving_process
+from harness.processes.settings import KEY_ID, SECRET
+from harness.programs.npm import CLIENT, installed
+from harness.suite.waiting import TIMEOUT_SECONDS, poll_until
 from palaver.server import make_token
 
 HERE: Final = Path(__file__).parent

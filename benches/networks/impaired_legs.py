@@ -38,12 +38,12 @@ from benches.networks.impaired_calls import (
 from benches.networks.impaired_senders import Access, Capture, Sender
 from benches.networks.sender_clips import write_camera_clip, write_encoded_clip
 from benches.program import WorkMissing
-from harness.host_cluster import HostCluster
-from harness.host_network import HostNetwork
-from harness.operator import ADMIN_TOKEN, ask
-from harness.process import NodeProcess, serving_process
-from harness.shaped_link import ShapedLink
-from harness.waiting import TIMEOUT_SECONDS
+from harness.clients.operator import ADMIN_TOKEN, ask
+from harness.networks.host_cluster import HostCluster
+from harness.networks.host_network import HostNetwork
+from harness.networks.shaped_link import ShapedLink
+from harness.processes.process import NodeProcess, serving_process
+from harness.suite.waiting import TIMEOUT_SECONDS
 
 GOOD_LINK: Final = {"delay_ms": 50, "kbit": 50_000}
 """Each direction of the impaired leg before its impairment."""

@@ -9,7 +9,7 @@ from typing import Final, Literal, NamedTuple
 
 from benches.common.page import ROOT
 from benches.networks.sender_clips import ENCODED_FRAME_RATE
-from harness.npm import installed
+from harness.programs.npm import installed
 
 SYSTEM_PYTHON: Final = "/usr/bin/python3"
 """The Python that Debian installs GStreamer's bindings for."""

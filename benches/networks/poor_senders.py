@@ -34,7 +34,7 @@ from benches.networks.leg_measurements import (
     plan_calls,
 )
 from benches.networks.poor_networks import ComparedRow, describe_load
-from harness.shaped_call import missing_requirement
+from harness.browsers.shaped_call import missing_requirement
 
 HEAD: Final = ("", "sender", "Palaver", "direct", "ratio", "video, kbit/s")
 LEGS: Final = {"uplink": "Sender's link", "pipe": "Pipe", "downlink": "Viewer's link"}

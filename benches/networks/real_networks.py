@@ -32,14 +32,9 @@ from benches.common.loaded_node import print_progress
 from benches.common.page import Row, Section, describe_origin, options, report, row_with_verdict
 from benches.networks import poor_networks
 from benches.program import WorkMissing
-from harness import moving_client
-from harness.browser import Participant
-from harness.distant_browser import distant_browser
-from harness.failover_calls import calls_on_both_sides, room_on_hosts
-from harness.machine import missing_for_machines
-from harness.production_call import lose_machine
-from harness.production_site import prepared_site
-from harness.shaped_call import (
+from harness.browsers.browser import Participant
+from harness.browsers.distant_browser import distant_browser
+from harness.browsers.shaped_call import (
     SENDER,
     TEXT_SCREEN,
     VIEWER,
@@ -50,10 +45,15 @@ from harness.shaped_call import (
     shaped_call,
     video,
 )
-from harness.silent_media_node import CallOnHosts, call_on_hosts
-from harness.steady_tone import listen, longest_pause, wait_for_sound
-from harness.still_screen import STILL_SCREEN, wait_until_sharp
-from harness.video_measurements import longest_freeze, send_video
+from harness.browsers.silent_media_node import CallOnHosts, call_on_hosts
+from harness.browsers.steady_tone import listen, longest_pause, wait_for_sound
+from harness.browsers.still_screen import STILL_SCREEN, wait_until_sharp
+from harness.clients import moving_client
+from harness.deployment.machine import missing_for_machines
+from harness.deployment.production_call import lose_machine
+from harness.deployment.production_site import prepared_site
+from harness.histories.failover_calls import calls_on_both_sides, room_on_hosts
+from harness.rtc.video_measurements import longest_freeze, send_video
 
 SETTLE_SECONDS: Final = 10.0
 """Time that the bandwidth estimate has to settle before a measurement, in seconds."""

@@ -30,11 +30,11 @@ from benches.media.media_callers import Callers
 from benches.media.media_doors import PalaverSignaling
 from benches.media.media_floor import AUDIO_PACKETS_PER_SECOND, FRAMES, packets_per_frame
 from benches.program import WorkMissing, require_arrival
-from harness.browser import Participant, join_link, participant
-from harness.earlier_release import chosen_release, earlier_python
-from harness.host_cluster import HostCluster, HostNode
-from harness.host_network import HostNetwork
-from harness.shaped_call import chromium_on_host, missing_requirement, video
+from harness.browsers.browser import Participant, join_link, participant
+from harness.browsers.shaped_call import chromium_on_host, missing_requirement, video
+from harness.networks.host_cluster import HostCluster, HostNode
+from harness.networks.host_network import HostNetwork
+from harness.releases.earlier_release import chosen_release, earlier_python
 from palaver.client import Client, Event, connect
 
 MEDIA_PORT: Final = 7883

@@ -18,7 +18,7 @@ import av
 from aiortc import VideoStreamTrack
 
 from benches.networks.sender_clips import ENCODED_FRAME_RATE, draw_frames
-from harness.encoder import write_certificate
+from harness.rtc.encoder import write_certificate
 from palaver.client import connect
 
 

@@ -26,13 +26,13 @@ from benches.common.gateway_tls import issue_certificate
 from benches.common.loaded_node import print_progress
 from benches.common.page import ROOT, Check
 from benches.common.server import PEERS
-from harness.command import clean_environ
-from harness.earlier_release import RELEASE_0_4, extract
-from harness.npm import installed
-from harness.operator import metrics
-from harness.process import NodeProcess
-from harness.settings import KEY_ID, SECRET
-from harness.waiting import poll_until
+from harness.clients.operator import metrics
+from harness.processes.command import clean_environ
+from harness.processes.process import NodeProcess
+from harness.processes.settings import KEY_ID, SECRET
+from harness.programs.npm import installed
+from harness.releases.earlier_release import RELEASE_0_4, extract
+from harness.suite.waiting import poll_until
 
 CALL_SIZE: Final = 4
 CROWD: Final = Path(__file__).parent / "crowd" / "crowd.mjs"

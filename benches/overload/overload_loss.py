@@ -30,7 +30,7 @@ from benches.overload.overload_lab import (
     wait_until_linked,
 )
 from benches.rooms.room_nodes import IN_A_CLUSTER
-from harness.nats import nats_server
+from harness.services.nats import nats_server
 
 NODES: Final = 3
 CORES: Final = 0.1

@@ -23,10 +23,10 @@ from benches.overload.overload_lab import (
     wait_until_linked,
 )
 from benches.rooms.room_nodes import IN_A_CLUSTER
-from harness.failing_disk import FailingDisk, build_failing_disk
-from harness.loop_stall import LoopStall
-from harness.operator import ADMIN_TOKEN, ask
-from harness.waiting import poll_until
+from harness.clients.operator import ADMIN_TOKEN, ask
+from harness.processes.failing_disk import FailingDisk, build_failing_disk
+from harness.processes.loop_stall import LoopStall
+from harness.suite.waiting import poll_until
 
 AUDIO_PACKETS_PER_SECOND: Final = 50 * CALL_SIZE * (CALL_SIZE - 1)
 """Number of audio packets that the people of one call receive together."""

@@ -45,9 +45,9 @@ from benches.program import WorkMissing
 from benches.rooms.call_load import CallLoad
 from benches.rooms.room_nodes import LoadedCluster, RedirectServer
 from benches.rooms.room_seats import RoomClient, connect_all
-from harness.operator import metrics
-from harness.ports import free_port
-from harness.waiting import poll_until
+from harness.clients.operator import metrics
+from harness.networks.ports import free_port
+from harness.suite.waiting import poll_until
 from palaver.bench.load_test import LoadTestRun, raise_file_limit
 from palaver.bench.results import latency_of
 from palaver.bench.scenario import CallsStage, JoinsStage, RelayStage, Scenario

@@ -20,10 +20,10 @@ from typing import Final, NamedTuple
 
 from benches.common.page import Row, add_part_options, options, print_results, row_with_verdict
 from benches.program import WorkMissing
-from harness.cluster import ClusterNode, open_room_at, process_cluster
+from harness.clients.operator import ask, metrics
 from harness.livekit.server_api import server_token
-from harness.machine_stop import Machines
-from harness.operator import ask, metrics
+from harness.processes.cluster import ClusterNode, open_room_at, process_cluster
+from harness.simulation.machine_stop import Machines
 
 SENT_BYTES: Final = ("palaver_links_sent_bytes", "palaver_cluster_sent_bytes")
 """Prefixes of the metrics of links and of gossip."""

@@ -23,11 +23,11 @@ import msgspec
 
 from benches.common.page import Row, add_part_options, check_bars, options, print_results
 from benches.program import WorkMissing
-from harness.cluster import ClusterNode, ProcessCluster, open_room_at, process_cluster
-from harness.old_records import session_ends, store_entries
-from harness.operator import ADMIN_SETTINGS, ask, metrics
-from harness.process import TOLERATES_STALLS, serving_process
-from harness.waiting import poll_until
+from harness.clients.operator import ADMIN_SETTINGS, ask, metrics
+from harness.inputs.old_records import session_ends, store_entries
+from harness.processes.cluster import ClusterNode, ProcessCluster, open_room_at, process_cluster
+from harness.processes.process import TOLERATES_STALLS, serving_process
+from harness.suite.waiting import poll_until
 from palaver.client import connect
 
 SETTLE_SECONDS: Final = 1.0

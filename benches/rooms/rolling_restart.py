@@ -21,7 +21,7 @@ from typing import Final
 
 import palaver.bench
 from benches.common.page import Row, has_missed_bar, row_with_verdict, terminal_table
-from harness.rolling_restart import IN_CALLS, SMALL_LOAD, Outcome, restart_under_load
+from harness.deployment.rolling_restart import IN_CALLS, SMALL_LOAD, Outcome, restart_under_load
 
 MIXED: Final = Path(palaver.bench.__file__).with_name("presets") / "mixed.toml"
 

@@ -18,7 +18,7 @@ from benches.common.gateway_tls import issue_certificate
 from benches.common.loaded_node import LoadedNode
 from benches.common.server import PEERS
 from benches.rooms.room_seats import RoomClient
-from harness.waiting import wait_until
+from harness.suite.waiting import wait_until
 from palaver.bench.plan import Client, PhaseDurations, Plan
 from palaver.bench.plan_builder import build_plan
 from palaver.bench.scenario import Scenario

@@ -17,8 +17,8 @@ from benches.common.server import PEERS, Server
 from benches.overload.overload_lab import wait_until_linked
 from benches.rooms.room_nodes import IN_A_CLUSTER
 from benches.servers.rival_servers import Side, start_centrifugo
-from harness.operator import ask
-from harness.ports import free_port
+from harness.clients.operator import ask
+from harness.networks.ports import free_port
 from palaver.core import rendezvous
 
 SERVER_CORES: Final = 4

@@ -27,8 +27,8 @@ from benches.common.page import ROOT
 from benches.common.pairs import LOAD_CORE, foreign_share, other_processes_ticks
 from benches.common.server import SERVER_CORE, Server
 from benches.program import WorkMissing, install
-from harness.host_network import HostNetwork, missing_requirement
-from harness.ports import free_port
+from harness.networks.host_network import HostNetwork, missing_requirement
+from harness.networks.ports import free_port
 from palaver.bench.server_process import ServerProcess
 from palaver.media.addresses import media_addresses
 

@@ -26,9 +26,9 @@ from benches.common.pairs import LOAD_CORE
 from benches.common.ratio import Ratio
 from benches.common.server import Server
 from benches.program import Skipped, WorkMissing
-from harness.ports import free_port
-from harness.venvs import python_with
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.networks.ports import free_port
+from harness.programs.venvs import python_with
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 
 
 class WorkAmount(NamedTuple):

@@ -7,8 +7,8 @@ from typing import Any, Final
 
 import msgspec
 
-from harness.plane import Stage
-from harness.settings import node_settings
+from harness.processes.settings import node_settings
+from harness.simulation.plane import Stage
 from palaver.native import FastPath
 from palaver.signaling.ports import Connection
 

@@ -15,7 +15,7 @@ import pytest
 from pytest_benchmark.fixture import BenchmarkFixture
 
 from benches.signaling.bench_room import CANDIDATE, SDP, UNLIMITED
-from harness.plane import Stage
+from harness.simulation.plane import Stage
 from palaver.gateway.connection import WebSocketConnection
 from palaver.gateway.connection_table import ConnectionTable
 

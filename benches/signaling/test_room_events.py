@@ -6,7 +6,7 @@ import pytest
 from pytest_benchmark.fixture import BenchmarkFixture
 
 from benches.signaling.bench_room import BenchRoom
-from harness.suites import for_release
+from harness.suite.suites import for_release
 from palaver.protocol.events import PeerSuspended
 from palaver.rooms.room import Room as RoomState
 

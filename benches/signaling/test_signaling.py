@@ -13,7 +13,7 @@ import pytest
 from pytest_benchmark.fixture import BenchmarkFixture
 
 from benches.signaling.bench_room import CANDIDATE, SDP, BenchRoom, CountingConnection
-from harness.suites import for_release
+from harness.suite.suites import for_release
 
 
 @pytest.fixture(params=[False, True], ids=["json", "msgpack"])

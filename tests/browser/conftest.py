@@ -14,9 +14,9 @@ import pytest_asyncio
 from playwright.async_api import Browser
 from pytest_asyncio import is_async_test
 
-from harness.browser import Launch, chromium, chromium_path, headless_shell_path
-from harness.meeting_page import Meeting
-from harness.suites import suite_of
+from harness.browsers.browser import Launch, chromium, chromium_path, headless_shell_path
+from harness.browsers.meeting_page import Meeting
+from harness.suite.suites import suite_of
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:

@@ -9,10 +9,10 @@ from typing import Literal
 import pytest
 from playwright.async_api import Page, ViewportSize, expect
 
-from harness.console import console, node_of_an_operator
-from harness.meeting_page import ROOM, Meeting
-from harness.npm import installed, needs_npm
-from harness.raw_client import joined_client
+from harness.browsers.console import console, node_of_an_operator
+from harness.browsers.meeting_page import ROOM, Meeting
+from harness.clients.raw_client import joined_client
+from harness.programs.npm import installed, needs_npm
 
 pytestmark = needs_npm
 

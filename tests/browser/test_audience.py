@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from playwright.async_api import expect
 
-from harness.meeting_page import ROOM, Meeting
+from harness.browsers.meeting_page import ROOM, Meeting
 
 
 async def test_meeting_page_and_call_element_show_the_audience_size_of_a_large_room(meeting: Meeting) -> None:

@@ -7,14 +7,14 @@ from pathlib import Path
 
 import pytest
 
-from harness.browser import KEPT
-from harness.limited_udp_proxy import limited_udp_proxy
+from harness.browsers.browser import KEPT
+from harness.browsers.meeting_page import ROOM, SILENT, Meeting
 from harness.livekit.client import HERE
 from harness.livekit.scenarios import livekit_url
-from harness.meeting_page import ROOM, SILENT, Meeting
-from harness.npm import installed
-from harness.suites import for_release
-from harness.waiting import TIMEOUT_SECONDS
+from harness.networks.limited_udp_proxy import limited_udp_proxy
+from harness.programs.npm import installed
+from harness.suite.suites import for_release
+from harness.suite.waiting import TIMEOUT_SECONDS
 from palaver.rtc.patterns import TestTone
 
 FRAME_SAMPLES = 960

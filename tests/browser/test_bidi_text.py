@@ -6,9 +6,9 @@ from contextlib import AsyncExitStack
 
 from playwright.async_api import Browser, Locator, expect
 
-from harness.console import console, node_of_an_operator
-from harness.meeting_page import ROOM, Meeting
-from harness.raw_client import joined_client
+from harness.browsers.console import console, node_of_an_operator
+from harness.browsers.meeting_page import ROOM, Meeting
+from harness.clients.raw_client import joined_client
 
 NAMES = ("\u202eecila", "\u2069\u202eecila", "\u2067\u2067ecila", "אליס")
 """An override, one that gets out of an isolate first, isolates without an end, and somebody who is called so."""

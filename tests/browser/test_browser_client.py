@@ -10,16 +10,16 @@ from typing import Any
 import pytest
 from aiohttp import web
 
-from harness.browser import BrowserClient, WebSocketProxy
-from harness.candidates import ENDS, FORMS, LINES
-from harness.coturn import coturn, needs_coturn, relay_settings
-from harness.ice_urls import RIGHT, WRONG
-from harness.manual import GATEWAY, code_blocks
-from harness.meeting_page import ROOM, Meeting
-from harness.node import running_node
-from harness.unreachable_addresses import refusing_address, silent_address
-from harness.waiting import TIMEOUT_SECONDS, wait_until
-from harness.web_app import serve_application
+from harness.apps.web_app import serve_application
+from harness.browsers.browser import BrowserClient, WebSocketProxy
+from harness.browsers.meeting_page import ROOM, Meeting
+from harness.inputs.candidates import ENDS, FORMS, LINES
+from harness.inputs.ice_urls import RIGHT, WRONG
+from harness.networks.unreachable_addresses import refusing_address, silent_address
+from harness.processes.node import running_node
+from harness.programs.manual import GATEWAY, code_blocks
+from harness.services.coturn import coturn, needs_coturn, relay_settings
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client.credentials import Credentials
 from palaver.node.wiring import SingleNodeRoomDirectory
 

@@ -16,12 +16,12 @@ from typing import NamedTuple
 import pytest
 from playwright.async_api import expect
 
-from harness.manual import GATEWAY, ROOT, code_blocks
-from harness.meeting_page import BOTH_PLAY, Meeting, join_as_two_people
-from harness.namespaces import machine_network
-from harness.npm import needs_npm, repository, run
-from harness.ports import free_port
-from harness.waiting import TIMEOUT_SECONDS
+from harness.browsers.meeting_page import BOTH_PLAY, Meeting, join_as_two_people
+from harness.networks.namespaces import machine_network
+from harness.networks.ports import free_port
+from harness.programs.manual import GATEWAY, ROOT, code_blocks
+from harness.programs.npm import needs_npm, repository, run
+from harness.suite.waiting import TIMEOUT_SECONDS
 from palaver.server import read_token
 
 pytestmark = needs_npm

@@ -6,8 +6,8 @@ import asyncio
 
 import pytest
 
-from harness.meeting_page import Meeting
-from harness.waiting import TIMEOUT_SECONDS
+from harness.browsers.meeting_page import Meeting
+from harness.suite.waiting import TIMEOUT_SECONDS
 
 ROOM = "garden"
 # `made` has every connection of the page; `during` runs in the middle of the next offer.

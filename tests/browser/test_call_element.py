@@ -10,11 +10,11 @@ import pytest
 from aiohttp import web
 from playwright.async_api import Page, expect
 
-from harness.browser import chromium, participant
-from harness.meeting_page import PUT_ELEMENT, ROOM, Meeting
-from harness.operator import ADMIN_TOKEN
-from harness.waiting import TIMEOUT_SECONDS
-from harness.web_app import serve_application
+from harness.apps.web_app import serve_application
+from harness.browsers.browser import chromium, participant
+from harness.browsers.meeting_page import PUT_ELEMENT, ROOM, Meeting
+from harness.clients.operator import ADMIN_TOKEN
+from harness.suite.waiting import TIMEOUT_SECONDS
 from palaver.client import RequestRefused
 from palaver.protocol.methods.prepared import ChangeRoomSettings, PrepareRoom
 from palaver.server import Admin

@@ -17,12 +17,12 @@ from livekit.protocol.rtc import SignalRequest
 from playwright.async_api import Page, WebSocket
 from yarl import URL
 
-from harness.browser import SMALL_CAMERA, Participant
+from harness.browsers.browser import SMALL_CAMERA, Participant
+from harness.browsers.meeting_page import MODES, Meeting, join_url
 from harness.livekit.client import javascript_client
 from harness.livekit.scenarios import join
-from harness.meeting_page import MODES, Meeting, join_url
-from harness.node import RunningNode
-from harness.waiting import wait_until
+from harness.processes.node import RunningNode
+from harness.suite.waiting import wait_until
 from palaver.bench.call_script import QUALITY_SECONDS, TURN_SECONDS
 from palaver.bench.plan_builder import build_plan
 from palaver.bench.scenario import CallsStage, Scenario

@@ -10,9 +10,9 @@ import sys
 import pytest
 from playwright.async_api import expect
 
-from harness.browser import KEPT
-from harness.classroom import classroom
-from harness.waiting import wait_until
+from harness.apps.classroom import classroom
+from harness.browsers.browser import KEPT
+from harness.suite.waiting import wait_until
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
 

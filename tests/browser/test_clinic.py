@@ -3,10 +3,10 @@
 import asyncio
 from pathlib import Path
 
-from harness.browser import BrowserClient
-from harness.cluster import process_cluster
-from harness.meeting_page import Meeting
-from harness.waiting import TIMEOUT_SECONDS, poll_until
+from harness.browsers.browser import BrowserClient
+from harness.browsers.meeting_page import Meeting
+from harness.processes.cluster import process_cluster
+from harness.suite.waiting import TIMEOUT_SECONDS, poll_until
 
 CLINIC = Path(__file__).parents[2] / "examples" / "clinic"
 FLAGS = ("--app", "clinic:clinic", "--set", "http.demo=true", "--set", "gateway.origins=http://127.0.0.1:*")

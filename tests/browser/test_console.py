@@ -10,14 +10,14 @@ import aiohttp
 import pytest
 from playwright.async_api import Browser, Page, Route, expect
 
-from harness.agent_worker import agent_worker
-from harness.command import palaver
-from harness.console import console, node_of_an_operator
-from harness.event_reader import event_stream
-from harness.node import running_node
-from harness.operator import ADMIN_TOKEN, OPERATOR
-from harness.raw_client import CALL_EVENTS, join_publish_and_leave, joined_client
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.browsers.console import console, node_of_an_operator
+from harness.clients.agent_worker import agent_worker
+from harness.clients.event_reader import event_stream
+from harness.clients.operator import ADMIN_TOKEN, OPERATOR
+from harness.clients.raw_client import CALL_EVENTS, join_publish_and_leave, joined_client
+from harness.processes.command import palaver
+from harness.processes.node import running_node
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from integration.cluster.test_cluster_admin_api import three_nodes
 from integration.monitoring.test_refusal_log import tries
 from palaver.admin import event_feed, web

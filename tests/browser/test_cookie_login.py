@@ -4,9 +4,9 @@ from playwright.async_api import Browser
 from starlette.responses import HTMLResponse
 from starlette.routing import Route
 
-from harness.embedding import NO_MEDIA
-from harness.mounted import login_app, site, web_server
-from harness.waiting import wait_until
+from harness.apps.embedding import NO_MEDIA
+from harness.apps.mounted import login_app, site, web_server
+from harness.suite.waiting import wait_until
 
 PAGE = """<script type="module" src="/rtc/palaver-element.js"></script>
 <palaver-call url="/rtc/v1" room="garden" name="Ada" microphone="off" camera="off" auto></palaver-call>"""

@@ -10,9 +10,9 @@ import pytest
 import pytest_asyncio
 from playwright.async_api import expect
 
-from harness.browser import Launch, Participant, headless_shell_path
-from harness.meeting_page import NODE_MODE_IN_CI, ROOM, SILENT, Meeting, join_url, wait_for_mutual_video
-from harness.suites import for_release
+from harness.browsers.browser import Launch, Participant, headless_shell_path
+from harness.browsers.meeting_page import NODE_MODE_IN_CI, ROOM, SILENT, Meeting, join_url, wait_for_mutual_video
+from harness.suite.suites import for_release
 
 Pair = tuple[Meeting, Participant, Participant]
 """Anna and ben, who see each other."""

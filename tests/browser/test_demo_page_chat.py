@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from playwright.async_api import expect
 
-from harness.meeting_page import Meeting
+from harness.browsers.meeting_page import Meeting
 
 
 async def test_chat_messages_reach_all_participants_and_late_joiners(meeting: Meeting) -> None:

@@ -9,13 +9,13 @@ import pytest
 from aiohttp import web
 from playwright.async_api import Browser, expect
 
-from harness.application import application
-from harness.browser import Participant, WebSocketProxy, join_link
-from harness.meeting_page import PUT_ELEMENT, ROOM, Meeting, join_url
-from harness.node import running_node
-from harness.ports import free_port
-from harness.settings import KEY_ID
-from harness.web_app import serve_application
+from harness.apps.application import application
+from harness.apps.web_app import serve_application
+from harness.browsers.browser import Participant, WebSocketProxy, join_link
+from harness.browsers.meeting_page import PUT_ELEMENT, ROOM, Meeting, join_url
+from harness.networks.ports import free_port
+from harness.processes.node import running_node
+from harness.processes.settings import KEY_ID
 from palaver.protocol.methods.prepared import ChangeRoomSettings, PrepareRoom
 
 

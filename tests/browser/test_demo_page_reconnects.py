@@ -9,7 +9,7 @@ import signal
 import pytest
 from playwright.async_api import expect
 
-from harness.browser import (
+from harness.browsers.browser import (
     CLOCKS,
     KEPT,
     RECEIVED,
@@ -18,7 +18,7 @@ from harness.browser import (
     headless_shell_path,
     participant,
 )
-from harness.meeting_page import (
+from harness.browsers.meeting_page import (
     MODES,
     NODE_MODE_IN_CI,
     PUT_ELEMENT,
@@ -28,7 +28,7 @@ from harness.meeting_page import (
     join_url,
     wait_for_mutual_video,
 )
-from harness.node import running_node
+from harness.processes.node import running_node
 from palaver.client import connect
 from palaver.signaling.ports import Direction, MediaUnavailable, SdpWithConsumerMids, SfuTransportId
 

@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-from harness.browser import Participant
-from harness.meeting_page import Meeting
-from harness.process import dev_node
+from harness.browsers.browser import Participant
+from harness.browsers.meeting_page import Meeting
+from harness.processes.process import dev_node
 
 NETWORK = "127.0.0.2"
 """Stands for the machine's address on its network: nothing of the node but what is for the network listens there."""

@@ -15,15 +15,15 @@ import pytest
 import pytest_asyncio
 from aiohttp import web
 
-from harness.browser import chromium, chromium_path
-from harness.host_network import HostNetwork, needs_hosts
-from harness.manual import code_blocks
-from harness.meeting_page import ROOM, Meeting
-from harness.node import RunningNode
-from harness.suites import for_release
-from harness.waiting import TIMEOUT_SECONDS
-from harness.web_app import serve_application
-from harness.whip import WHIP_ENABLED, endpoint_url
+from harness.apps.web_app import serve_application
+from harness.browsers.browser import chromium, chromium_path
+from harness.browsers.meeting_page import ROOM, Meeting
+from harness.networks.host_network import HostNetwork, needs_hosts
+from harness.processes.node import RunningNode
+from harness.programs.manual import code_blocks
+from harness.rtc.whip import WHIP_ENABLED, endpoint_url
+from harness.suite.suites import for_release
+from harness.suite.waiting import TIMEOUT_SECONDS
 from palaver.protocol.methods.invitation import CreateInvitation
 from palaver.signaling.administration import OPERATOR
 

@@ -7,12 +7,12 @@ import asyncio
 import pytest
 from playwright.async_api import Error, expect
 
-from harness.limited_udp_proxy import limited_udp_proxy
+from harness.browsers.meeting_page import SILENT
 from harness.livekit.client import javascript_client
 from harness.livekit.scenarios import join
-from harness.meeting_page import SILENT
-from harness.node import running_node
-from harness.waiting import wait_until
+from harness.networks.limited_udp_proxy import limited_udp_proxy
+from harness.processes.node import running_node
+from harness.suite.waiting import wait_until
 
 UNBOUND = {"advertise": ("127.0.0.9",)}
 """Media settings that announce a loopback address at which the engine does not listen."""

@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 
-from harness.firefox import Firefox, firefox, needs_firefox
-from harness.meeting_page import join_url
-from harness.node import running_node
+from harness.browsers.firefox import Firefox, firefox, needs_firefox
+from harness.browsers.meeting_page import join_url
+from harness.processes.node import running_node
 from palaver.settings.addresses import BLOCKED_PORTS
 
 pytestmark = needs_firefox

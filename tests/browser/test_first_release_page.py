@@ -9,11 +9,11 @@ import pytest
 from aiohttp import web
 from playwright.async_api import expect
 
-from harness.browser import Participant, join_link
-from harness.earlier_release import file_of
-from harness.meeting_page import ROOM, Meeting, wait_for_mutual_video
-from harness.node import RunningNode
-from harness.web_app import serve_application
+from harness.apps.web_app import serve_application
+from harness.browsers.browser import Participant, join_link
+from harness.browsers.meeting_page import ROOM, Meeting, wait_for_mutual_video
+from harness.processes.node import RunningNode
+from harness.releases.earlier_release import file_of
 from palaver.protocol.types import Role
 
 FIRST = "4f86923"

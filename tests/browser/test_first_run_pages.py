@@ -7,12 +7,12 @@ from pathlib import Path
 import pytest
 from playwright.async_api import Browser, Error
 
-from harness.browser import join_link, participant
-from harness.counters import Above, assert_metrics
-from harness.first_run import FreshClone
+from harness.browsers.browser import join_link, participant
+from harness.browsers.meeting_page import wait_for_mutual_video
 from harness.livekit.client import javascript_client
-from harness.meeting_page import wait_for_mutual_video
-from harness.waiting import wait_until
+from harness.processes.counters import Above, assert_metrics
+from harness.releases.first_run import FreshClone
+from harness.suite.waiting import wait_until
 
 
 @pytest.mark.release

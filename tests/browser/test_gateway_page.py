@@ -6,10 +6,10 @@ from pathlib import Path
 
 import trustme
 
-from harness.browser import join_link
-from harness.meeting_page import ROOM, Meeting
-from harness.node import running_node
-from harness.tls import certificate
+from harness.browsers.browser import join_link
+from harness.browsers.meeting_page import ROOM, Meeting
+from harness.processes.node import running_node
+from harness.services.tls import certificate
 
 
 async def test_page_from_the_gateway_joins_a_room_and_also_renders_with_status_503(

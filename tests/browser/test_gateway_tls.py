@@ -16,13 +16,13 @@ import pytest
 import trustme
 from playwright.async_api import Browser
 
-from harness.counters import assert_metrics
-from harness.firefox import firefox, needs_firefox
-from harness.go import TLS_TUNNEL, go_program
+from harness.browsers.firefox import firefox, needs_firefox
 from harness.livekit.go_sdk import needs_go
-from harness.process import serving_process
-from harness.tls import certificate
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.processes.counters import assert_metrics
+from harness.processes.process import serving_process
+from harness.programs.go import TLS_TUNNEL, go_program
+from harness.services.tls import certificate
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from unit.gateway.raw_websocket import TEXT, Recorder, frame, request, serving
 
 ECHO = """async ([url, sizes]) => {

@@ -14,15 +14,15 @@ from typing import NamedTuple
 import pytest
 import pytest_asyncio
 
-from harness import guest_networks as networks
-from harness.coturn import needs_coturn
-from harness.firefox import needs_firefox
-from harness.guests import TCP, TURN_TLS, TURN_UDP, UDP, Guest, needs_guests, wait_for_mutual_media
-from harness.nat import public_address
-from harness.one_server import DOMAIN, check_operation, needs_one_server
-from harness.public_server import HOST, KINDS, LIVEKIT, PEER_TO_PEER, SFU, PublicServer, public_server
-from harness.raw_client import connected_client
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.browsers.firefox import needs_firefox
+from harness.browsers.guests import TCP, TURN_TLS, TURN_UDP, UDP, Guest, needs_guests, wait_for_mutual_media
+from harness.clients.raw_client import connected_client
+from harness.deployment.one_server import DOMAIN, check_operation, needs_one_server
+from harness.deployment.public_server import HOST, KINDS, LIVEKIT, PEER_TO_PEER, SFU, PublicServer, public_server
+from harness.networks import guest_networks as networks
+from harness.networks.nat import public_address
+from harness.services.coturn import needs_coturn
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 
 pytestmark = [*needs_one_server(), needs_guests(), pytest.mark.shaped_link]
 

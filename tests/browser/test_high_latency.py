@@ -10,11 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from harness import shaped_link
-from harness.browser import chromium_path
-from harness.distant_browser import distant_browser
-from harness.firefox import needs_firefox
-from harness.host_network import needs_hosts
+from harness.browsers.browser import chromium_path
+from harness.browsers.distant_browser import distant_browser
+from harness.browsers.firefox import needs_firefox
+from harness.networks import shaped_link
+from harness.networks.host_network import needs_hosts
 
 ROUND_TRIP_MS = 300
 pytestmark = [

@@ -10,11 +10,11 @@ from pathlib import Path
 import pytest
 from playwright.async_api import expect
 
-from harness.browser import BrowserClient, Participant, join_link
-from harness.cluster import process_cluster
-from harness.meeting_page import ROOM, Meeting
-from harness.operator import ADMIN_TOKEN
-from harness.waiting import wait_until
+from harness.browsers.browser import BrowserClient, Participant, join_link
+from harness.browsers.meeting_page import ROOM, Meeting
+from harness.clients.operator import ADMIN_TOKEN
+from harness.processes.cluster import process_cluster
+from harness.suite.waiting import wait_until
 from palaver.protocol.methods.prepared import ChangeRoomSettings, PrepareRoom
 from palaver.protocol.methods.room_admin import LockRoom
 

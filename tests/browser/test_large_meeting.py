@@ -7,8 +7,8 @@ import asyncio
 import pytest
 from playwright.async_api import Page, expect
 
-from harness.browser import KEPT
-from harness.large_meeting import (
+from harness.browsers.browser import KEPT
+from harness.browsers.large_meeting import (
     IS_HEARD,
     PLAYS,
     SCROLL_TO,
@@ -18,9 +18,9 @@ from harness.large_meeting import (
     received_cameras,
     wait_for,
 )
-from harness.meeting_page import ROOM, Meeting
-from harness.node import RunningNode
-from harness.waiting import TIMEOUT_SECONDS
+from harness.browsers.meeting_page import ROOM, Meeting
+from harness.processes.node import RunningNode
+from harness.suite.waiting import TIMEOUT_SECONDS
 from palaver.rtc.patterns import TestTone
 
 pytestmark = pytest.mark.measured_gaps

@@ -14,12 +14,12 @@ import pytest
 import pytest_asyncio
 from playwright.async_api import Browser, Page
 
-from harness.browser import SMALL_CAMERA
+from harness.browsers.browser import SMALL_CAMERA
 from harness.livekit.client import HERE
 from harness.livekit.scenarios import ROOM, livekit_url, ours
-from harness.node import RunningNode, running_node
-from harness.npm import installed
-from harness.waiting import TIMEOUT_SECONDS
+from harness.processes.node import RunningNode, running_node
+from harness.programs.npm import installed
+from harness.suite.waiting import TIMEOUT_SECONDS
 
 PAGE = """<!doctype html>
 <style>.lk-grid-layout { display: flex; height: 600px } video { width: 320px; height: 180px } svg { width: 16px }</style>

@@ -7,13 +7,13 @@ from pathlib import Path
 import pytest
 from playwright.async_api import Browser
 
-from harness.browser import KEPT
-from harness.limited_udp_proxy import limited_udp_proxy
+from harness.browsers.browser import KEPT
+from harness.browsers.restored_audio import wait_for_restored_audio
 from harness.livekit.client import javascript_client
 from harness.livekit.scenarios import BROWSER_FEATURES, FEATURES, join, survive_the_loss_of_a_node
-from harness.node import running_node
-from harness.restored_audio import wait_for_restored_audio
-from harness.suites import for_release
+from harness.networks.limited_udp_proxy import limited_udp_proxy
+from harness.processes.node import running_node
+from harness.suite.suites import for_release
 
 SCENARIOS = FEATURES | BROWSER_FEATURES
 SENT_CODECS = """() => kept.flatMap((pc) => pc.getSenders())

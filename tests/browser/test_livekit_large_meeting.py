@@ -5,12 +5,12 @@ from __future__ import annotations
 import pytest
 from playwright.async_api import Browser
 
+from harness.clients.silent_publishers import silent_publishers
 from harness.livekit.balancer import balancer
 from harness.livekit.client import javascript_client
 from harness.livekit.scenarios import ROOM, join, ours
-from harness.node import running_node
-from harness.silent_publishers import silent_publishers
-from harness.waiting import wait_until
+from harness.processes.node import running_node
+from harness.suite.waiting import wait_until
 from palaver.rtc.patterns import TestPicture, TestTone
 
 PEOPLE = 100

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 from playwright.async_api import expect
 
-from harness.browser import WebSocketProxy
-from harness.meeting_page import SILENT, Meeting
+from harness.browsers.browser import WebSocketProxy
+from harness.browsers.meeting_page import SILENT, Meeting
 
 NO_CAMERA = """{
     const ask = navigator.mediaDevices.getUserMedia.bind(navigator.mediaDevices);

@@ -9,8 +9,8 @@ import pytest
 
 from benches.networks.impaired_legs import LegTestbed, RunningCall
 from benches.networks.impaired_senders import SENDERS
-from harness.npm import needs_npm
-from harness.shaped_call import missing_requirement
+from harness.browsers.shaped_call import missing_requirement
+from harness.programs.npm import needs_npm
 
 pytestmark = [
     pytest.mark.skipif(missing_requirement() is not None, reason=str(missing_requirement())),

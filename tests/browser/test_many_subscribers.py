@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from harness.browser import chromium_path
+from harness.browsers.browser import chromium_path
 
 pytestmark = pytest.mark.measured_gaps
 

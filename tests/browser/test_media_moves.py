@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from harness.host_network import needs_hosts
-from harness.silent_media_node import call_on_hosts
-from harness.steady_tone import listen, wait_for_sound
+from harness.browsers.silent_media_node import call_on_hosts
+from harness.browsers.steady_tone import listen, wait_for_sound
+from harness.networks.host_network import needs_hosts
 
 pytestmark = [pytest.mark.timeout(180), needs_hosts(), pytest.mark.default_timeouts]
 

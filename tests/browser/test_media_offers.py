@@ -9,15 +9,15 @@ import av
 import pytest
 from aiohttp import web
 
-from harness.browser import BrowserClient
-from harness.manual import code_blocks
-from harness.media import LOOPBACK, Reports
-from harness.meeting_page import ROOM, Meeting
-from harness.mp4 import Mp4
-from harness.suites import for_release
-from harness.waiting import TIMEOUT_SECONDS, wait_until
-from harness.web_app import serve_application
-from harness.whip import WHIP_ENABLED, endpoint_url
+from harness.apps.web_app import serve_application
+from harness.browsers.browser import BrowserClient
+from harness.browsers.meeting_page import ROOM, Meeting
+from harness.programs.manual import code_blocks
+from harness.rtc.media import LOOPBACK, Reports
+from harness.rtc.mp4 import Mp4
+from harness.rtc.whip import WHIP_ENABLED, endpoint_url
+from harness.suite.suites import for_release
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import connect
 from palaver.protocol.methods.invitation import CreateInvitation
 from palaver.protocol.mixes import Mp4Options

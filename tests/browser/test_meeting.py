@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 from playwright.async_api import expect
 
-from harness.browser import WebSocketProxy
-from harness.meeting_page import ROOM, Meeting, join_url, wait_for_mutual_video
-from harness.node import running_node
-from harness.raw_client import joined_client
+from harness.browsers.browser import WebSocketProxy
+from harness.browsers.meeting_page import ROOM, Meeting, join_url, wait_for_mutual_video
+from harness.clients.raw_client import joined_client
+from harness.processes.node import running_node
 
 LIVENESS = {"gateway": {"ping_ms": 2000}, "rooms": {"grace_ms": 15_000}}
 """Who is away for 20 s has lost the seat: the node waits for 2.5 pings, and then for the grace period."""

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from playwright.async_api import Locator, expect
 
-from harness.browser import Participant
-from harness.meeting_page import Meeting, wait_for_mutual_video
+from harness.browsers.browser import Participant
+from harness.browsers.meeting_page import Meeting, wait_for_mutual_video
 
 
 def row(person: Participant, identity: str) -> Locator:

@@ -9,16 +9,16 @@ from typing import Any
 import pytest
 from playwright.async_api import Browser, expect
 
-from harness.browser import KEPT, Participant, WebSocketProxy, participant
-from harness.command import palaver
-from harness.console import console
-from harness.limited_udp_proxy import limited_udp_proxy
-from harness.meeting_page import MODES, ROOM, SILENT, Meeting, join_url, wait_for_mutual_video
-from harness.node import RunningNode
-from harness.operator import ADMIN_TOKEN
-from harness.restored_audio import wait_for_restored_audio
-from harness.still_screen import STILL_SCREEN, wait_until_sharp
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.browsers.browser import KEPT, Participant, WebSocketProxy, participant
+from harness.browsers.console import console
+from harness.browsers.meeting_page import MODES, ROOM, SILENT, Meeting, join_url, wait_for_mutual_video
+from harness.browsers.restored_audio import wait_for_restored_audio
+from harness.browsers.still_screen import STILL_SCREEN, wait_until_sharp
+from harness.clients.operator import ADMIN_TOKEN
+from harness.networks.limited_udp_proxy import limited_udp_proxy
+from harness.processes.command import palaver
+from harness.processes.node import RunningNode
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.rtc.patterns import TestTone
 
 # The network lets no datagram through: candidates of UDP lead nowhere.

@@ -9,11 +9,11 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 
-from harness import shaped_call
-from harness.browser import SMALL_CAMERA
-from harness.meeting_page import NODE_MODE_IN_CI
-from harness.shaped_call import SENDER, VIEWER, ShapedCall, video
-from harness.waiting import TIMEOUT_SECONDS
+from harness.browsers import shaped_call
+from harness.browsers.browser import SMALL_CAMERA
+from harness.browsers.meeting_page import NODE_MODE_IN_CI
+from harness.browsers.shaped_call import SENDER, VIEWER, ShapedCall, video
+from harness.suite.waiting import TIMEOUT_SECONDS
 
 pytestmark = [
     pytest.mark.skipif(shaped_call.missing_requirement() is not None, reason=str(shaped_call.missing_requirement())),

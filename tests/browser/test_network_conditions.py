@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from harness.restored_audio import wait_for_restored_audio
-from harness.shaped_call import (
+from harness.browsers.restored_audio import wait_for_restored_audio
+from harness.browsers.shaped_call import (
     CAMERA_LINES,
     missing_requirement,
     shaped_call,

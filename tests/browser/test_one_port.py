@@ -15,10 +15,10 @@ from pathlib import Path
 
 import pytest
 
-from harness.browser import chromium, chromium_path, join_link, participant
-from harness.host_network import HostNetwork, needs_hosts
-from harness.meeting_page import ROOM, wait_for_mutual_video
-from harness.process import NodeProcess, serving_process
+from harness.browsers.browser import chromium, chromium_path, join_link, participant
+from harness.browsers.meeting_page import ROOM, wait_for_mutual_video
+from harness.networks.host_network import HostNetwork, needs_hosts
+from harness.processes.process import NodeProcess, serving_process
 
 ROUTER, NODE, PEOPLE = 1, 2, 3
 GATEWAY, PAGE, MEDIA = 7880, 7881, 7883

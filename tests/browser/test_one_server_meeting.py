@@ -14,13 +14,13 @@ import av
 import pytest
 from playwright.async_api import expect
 
-from harness.guest_networks import HOME
-from harness.guests import Guest, needs_guests, wait_for_mutual_media
-from harness.manual import code_blocks
-from harness.one_server import DOMAIN, PAGE, SECRETS, Server, needs_one_server
-from harness.pebble import FINALIZATION
-from harness.public_server import public_server
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.browsers.guests import Guest, needs_guests, wait_for_mutual_media
+from harness.deployment.one_server import DOMAIN, PAGE, SECRETS, Server, needs_one_server
+from harness.deployment.public_server import public_server
+from harness.networks.guest_networks import HOME
+from harness.programs.manual import code_blocks
+from harness.services.pebble import FINALIZATION
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.rooms.quality_history import FIRST_INTERVAL_SECONDS
 
 pytestmark = [*needs_one_server(), needs_guests(), pytest.mark.shaped_link, pytest.mark.release]

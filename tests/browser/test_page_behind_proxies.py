@@ -11,12 +11,12 @@ from pathlib import Path
 import pytest
 import trustme
 
-from harness.browser import join_link
-from harness.meeting_page import ROOM, Meeting
-from harness.node import running_node
-from harness.ports import free_port
-from harness.proxies import ProxyAddresses, apache_site, nginx_site, proxy
-from harness.suites import for_release
+from harness.browsers.browser import join_link
+from harness.browsers.meeting_page import ROOM, Meeting
+from harness.networks.ports import free_port
+from harness.processes.node import running_node
+from harness.services.proxies import ProxyAddresses, apache_site, nginx_site, proxy
+from harness.suite.suites import for_release
 from palaver.doctor import CheckTarget, RunningNode, gateway_url, meeting_page
 from palaver.node.report import node_report
 

@@ -9,13 +9,13 @@ from urllib.parse import urlsplit
 import pytest
 from playwright.async_api import Page, Route, expect
 
-from harness import shaped_link
-from harness.browser import chromium_path
-from harness.console import node_of_an_operator
-from harness.distant_browser import distant_browser
-from harness.host_network import needs_hosts
-from harness.meeting_page import Meeting
-from harness.suites import for_release
+from harness.browsers.browser import chromium_path
+from harness.browsers.console import node_of_an_operator
+from harness.browsers.distant_browser import distant_browser
+from harness.browsers.meeting_page import Meeting
+from harness.networks import shaped_link
+from harness.networks.host_network import needs_hosts
+from harness.suite.suites import for_release
 
 FIRST_FILES: Final = {"/", "/icon.svg", "/starting.js", "/demo-bundle.js", "/demo-bundle.css", "/config.json"}
 """Paths of the HTML and of the files that it names, which a browser requests all at once."""

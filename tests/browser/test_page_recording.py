@@ -9,10 +9,10 @@ import pytest
 from playwright.async_api import Browser, expect
 
 from browser.test_media_offers import CONNECTION, THREE_SIZES
-from harness.browser import participant
-from harness.media import LOOPBACK
-from harness.meeting_page import ROOM, Meeting, join_url, wait_for_mutual_video
-from harness.node import running_node
+from harness.browsers.browser import participant
+from harness.browsers.meeting_page import ROOM, Meeting, join_url, wait_for_mutual_video
+from harness.processes.node import running_node
+from harness.rtc.media import LOOPBACK
 from palaver.client import connect
 from palaver.recording.room_recorder import RoomRecorder
 

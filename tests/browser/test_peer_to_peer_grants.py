@@ -6,8 +6,8 @@ from typing import Any
 
 from playwright.async_api import Browser
 
-from harness.cheating_client import CheatingClient, cheating_client
-from harness.meeting_page import ROOM, Meeting
+from harness.browsers.meeting_page import ROOM, Meeting
+from harness.rtc.cheating_client import CheatingClient, cheating_client
 
 
 async def test_a_modified_peer_to_peer_client_cannot_send_or_receive_beyond_its_permissions(

@@ -7,8 +7,8 @@ from typing import Final
 import pytest
 from playwright.async_api import Page, ViewportSize, expect
 
-from harness.browser import Participant
-from harness.meeting_page import ROOM, Meeting
+from harness.browsers.browser import Participant
+from harness.browsers.meeting_page import ROOM, Meeting
 
 UPRIGHT: ViewportSize = {"width": 360, "height": 640}
 ON_ITS_SIDE: ViewportSize = {"width": 640, "height": 360}

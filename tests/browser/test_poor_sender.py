@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 from playwright.async_api import expect
 
-from harness.meeting_page import SILENT
-from harness.shaped_call import SENDER, VIEWER, missing_requirement, shaped_call
-from harness.waiting import wait_until
+from harness.browsers.meeting_page import SILENT
+from harness.browsers.shaped_call import SENDER, VIEWER, missing_requirement, shaped_call
+from harness.suite.waiting import wait_until
 
 pytestmark = [
     pytest.mark.skipif(missing_requirement() is not None, reason=str(missing_requirement())),

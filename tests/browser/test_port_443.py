@@ -14,12 +14,12 @@ from pathlib import Path
 import pytest
 import trustme
 
-from harness.browser import chromium, chromium_path, join_link, participant
-from harness.coturn import FIXED_USER, coturn, fixed_user_options, needs_coturn
-from harness.host_network import HostNetwork, needs_hosts
-from harness.meeting_page import ROOM, wait_for_mutual_video
-from harness.process import serving_process
-from harness.tls import certificate
+from harness.browsers.browser import chromium, chromium_path, join_link, participant
+from harness.browsers.meeting_page import ROOM, wait_for_mutual_video
+from harness.networks.host_network import HostNetwork, needs_hosts
+from harness.processes.process import serving_process
+from harness.services.coturn import FIXED_USER, coturn, fixed_user_options, needs_coturn
+from harness.services.tls import certificate
 
 WEB_ROUTER, NODE, PEOPLE, MEDIA_ROUTER, TURN = HOSTS = range(1, 6)
 pytestmark = [needs_hosts(), needs_coturn, pytest.mark.skipif(chromium_path() is None, reason="needs Chromium")]

@@ -12,13 +12,13 @@ import pytest
 import pytest_asyncio
 from playwright.async_api import Browser
 
-from harness.browser import Participant, chromium_path, participant
-from harness.host_network import needs_hosts
-from harness.machine import needs_machines
-from harness.manual import code_blocks
-from harness.production_call import lose_machine
-from harness.production_site import NODES, PAGE, Site, prepared_site
-from harness.waiting import wait_until
+from harness.browsers.browser import Participant, chromium_path, participant
+from harness.deployment.machine import needs_machines
+from harness.deployment.production_call import lose_machine
+from harness.deployment.production_site import NODES, PAGE, Site, prepared_site
+from harness.networks.host_network import needs_hosts
+from harness.programs.manual import code_blocks
+from harness.suite.waiting import wait_until
 
 pytestmark = [
     needs_hosts(),

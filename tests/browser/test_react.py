@@ -12,14 +12,14 @@ from playwright.async_api import Browser, Page, expect
 from starlette.responses import HTMLResponse, Response
 from starlette.routing import Route, Router
 
-from harness.browser import CLOCKS, WebSocketProxy
-from harness.embedding import NO_MEDIA
-from harness.large_meeting import join_with_camera, received_cameras
-from harness.meeting_page import ROOM, Meeting
-from harness.mounted import login_app, site, web_server
-from harness.npm import CLIENT, installed, needs_npm
-from harness.waiting import wait_until
-from harness.web_app import serve_application
+from harness.apps.embedding import NO_MEDIA
+from harness.apps.mounted import login_app, site, web_server
+from harness.apps.web_app import serve_application
+from harness.browsers.browser import CLOCKS, WebSocketProxy
+from harness.browsers.large_meeting import join_with_camera, received_cameras
+from harness.browsers.meeting_page import ROOM, Meeting
+from harness.programs.npm import CLIENT, installed, needs_npm
+from harness.suite.waiting import wait_until
 
 pytestmark = needs_npm
 
@@ -33,7 +33,7 @@ def bundle(tmp_path_factory: pytest.TempPathFactory) -> str:
     packages = tmp_path_factory.mktemp("packages")
     (packages / "palaver-rtc").symlink_to(CLIENT)
     esbuild, react = installed(".bin/esbuild"), installed("", HARNESS / "commonjs")
-    command = [esbuild, HARNESS / "react.tsx", "--bundle", "--format=esm", "--jsx=automatic"]
+    command = [esbuild, HARNESS / "browsers/react.tsx", "--bundle", "--format=esm", "--jsx=automatic"]
     done = subprocess.run(
         command, env={**os.environ, "NODE_PATH": f"{packages}:{react}"}, capture_output=True, text=True
     )

@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from harness.browser import join_link
-from harness.manual import GATEWAY, code_blocks
-from harness.meeting_page import Meeting, join_as_two_people, wait_for_mutual_video
-from harness.readme import WITHOUT_BUILDS, commands, terminal
+from harness.browsers.browser import join_link
+from harness.browsers.meeting_page import Meeting, join_as_two_people, wait_for_mutual_video
+from harness.programs.manual import GATEWAY, code_blocks
+from harness.programs.readme import WITHOUT_BUILDS, commands, terminal
 
 MAKE_RUN = f"{commands()[0]} {WITHOUT_BUILDS}"
 

@@ -15,12 +15,21 @@ import av
 import pytest
 from playwright.async_api import Page, expect
 
-from harness.browser import KEPT, BrowserClient
-from harness.large_meeting import IS_HEARD, PLAYS, SCROLL_TO, VISIBLE, Speakers, StillCamera, announce_tracks, wait_for
-from harness.media import LOOPBACK, Reports, Sink
-from harness.meeting_page import ROOM, Meeting
-from harness.node import RunningNode
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.browsers.browser import KEPT, BrowserClient
+from harness.browsers.large_meeting import (
+    IS_HEARD,
+    PLAYS,
+    SCROLL_TO,
+    VISIBLE,
+    Speakers,
+    StillCamera,
+    announce_tracks,
+    wait_for,
+)
+from harness.browsers.meeting_page import ROOM, Meeting
+from harness.processes.node import RunningNode
+from harness.rtc.media import LOOPBACK, Reports, Sink
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import Client, connect
 from palaver.client.bot import Bot
 from palaver.client.events import Event

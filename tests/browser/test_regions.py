@@ -10,12 +10,12 @@ from pathlib import Path
 
 import pytest
 
-from harness.browser import KEPT, Participant, join_link
-from harness.cluster import ClusterNode, process_cluster
-from harness.meeting_page import ROOM, Meeting, wait_for_mutual_video
-from harness.shaped_call import CAMERA_LINES, video, wait_until_higher, wait_until_lower
-from harness.video_measurements import NATIVE, joined_client
-from harness.waiting import poll_until
+from harness.browsers.browser import KEPT, Participant, join_link
+from harness.browsers.meeting_page import ROOM, Meeting, wait_for_mutual_video
+from harness.browsers.shaped_call import CAMERA_LINES, video, wait_until_higher, wait_until_lower
+from harness.processes.cluster import ClusterNode, process_cluster
+from harness.rtc.video_measurements import NATIVE, joined_client
+from harness.suite.waiting import poll_until
 
 pytestmark = pytest.mark.measured_gaps
 

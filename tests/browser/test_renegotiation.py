@@ -1,6 +1,6 @@
 """Old and new tracks play after each kind of renegotiation with the native media engine, in Chromium and in Firefox.
 
-The participants are those of harness/renegotiating_call.js. Everybody receives all tracks of the two others.
+The participants are those of harness/browsers/renegotiating_call.js. Everybody receives all tracks of the two others.
 """
 
 from __future__ import annotations
@@ -13,14 +13,14 @@ from typing import Any
 
 import pytest
 
-from harness.browser import KEPT
-from harness.firefox import firefox, needs_firefox
+from harness.browsers.browser import KEPT
+from harness.browsers.firefox import firefox, needs_firefox
+from harness.browsers.meeting_page import ROOM, Meeting
 from harness.livekit.client import HERE
 from harness.livekit.scenarios import livekit_url
-from harness.meeting_page import ROOM, Meeting
-from harness.node import RunningNode
-from harness.npm import installed
-from harness.waiting import TIMEOUT_SECONDS
+from harness.processes.node import RunningNode
+from harness.programs.npm import installed
+from harness.suite.waiting import TIMEOUT_SECONDS
 
 NODE: dict[str, Any] = {"media": {"engine": "native", "port": 0, "addresses": ()}, "doors": {"livekit": True}}
 """Settings of the node. Firefox sends nothing to 127.0.0.1 from another address, so the engine listens on all addresses."""
@@ -29,7 +29,7 @@ RUN = "(command) => renegotiatingCall(...JSON.parse(command))"
 
 
 def page_scripts() -> list[str]:
-    paths = installed("livekit-client/dist/livekit-client.umd.js", HERE), HERE.parent / "renegotiating_call.js"
+    paths = installed("livekit-client/dist/livekit-client.umd.js", HERE), HERE.parent / "browsers/renegotiating_call.js"
     return [KEPT, *(Path(path).read_text() for path in paths)]
 
 

@@ -6,9 +6,9 @@ import asyncio
 
 from playwright.async_api import expect
 
-from harness.meeting_page import ROOM, Meeting, wait_for_mutual_video
-from harness.operator import ADMIN_TOKEN
-from harness.waiting import wait_until
+from harness.browsers.meeting_page import ROOM, Meeting, wait_for_mutual_video
+from harness.clients.operator import ADMIN_TOKEN
+from harness.suite.waiting import wait_until
 from palaver.server import Admin
 
 

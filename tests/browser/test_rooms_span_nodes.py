@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from harness.browser import BrowserClient, Participant, join_link
-from harness.cluster import ClusterNode, ProcessCluster, process_cluster
-from harness.meeting_page import ROOM, Meeting, wait_for_mutual_video
-from harness.process import serving_process
-from harness.waiting import TIMEOUT_SECONDS, poll_until
+from harness.browsers.browser import BrowserClient, Participant, join_link
+from harness.browsers.meeting_page import ROOM, Meeting, wait_for_mutual_video
+from harness.processes.cluster import ClusterNode, ProcessCluster, process_cluster
+from harness.processes.process import serving_process
+from harness.suite.waiting import TIMEOUT_SECONDS, poll_until
 from palaver.client import connect
 
 FLAGS = (

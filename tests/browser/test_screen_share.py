@@ -6,10 +6,10 @@ import asyncio
 
 from playwright.async_api import expect
 
-from harness.browser import KEPT
-from harness.meeting_page import NODE_MODE_IN_CI, ROOM, SILENT, Meeting
-from harness.raw_client import joined_client
-from harness.waiting import TIMEOUT_SECONDS
+from harness.browsers.browser import KEPT
+from harness.browsers.meeting_page import NODE_MODE_IN_CI, ROOM, SILENT, Meeting
+from harness.clients.raw_client import joined_client
+from harness.suite.waiting import TIMEOUT_SECONDS
 
 # A shared screen of 1080 lines on which somebody types, 15 characters a second.
 TYPING = """navigator.mediaDevices.getDisplayMedia = async () => {

@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-from harness.large_meeting import StillCamera, Voice, announce_tracks
-from harness.meeting_page import Meeting
-from harness.waiting import wait_until
+from harness.browsers.large_meeting import StillCamera, Voice, announce_tracks
+from harness.browsers.meeting_page import Meeting
+from harness.suite.waiting import wait_until
 from palaver.client import media
 
 # `client.requests` logs the start and the end of each offer, each announcement of a track, and each batch of candidates.

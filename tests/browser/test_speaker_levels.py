@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from harness.meeting_page import Meeting
-from harness.waiting import TIMEOUT_SECONDS
+from harness.browsers.meeting_page import Meeting
+from harness.suite.waiting import TIMEOUT_SECONDS
 
 # The client reports one level and has the node hold it, as during speech. The tone then changes its volume by 12 dB.
 SPEAK = """(async () => {

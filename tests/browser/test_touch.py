@@ -12,9 +12,9 @@ import pytest
 import pytest_asyncio
 from playwright.async_api import CDPSession
 
-from harness.browser import chromium
-from harness.meeting_page import PUT_ELEMENT, ROOM, Meeting
-from harness.waiting import TIMEOUT_SECONDS
+from harness.browsers.browser import chromium
+from harness.browsers.meeting_page import PUT_ELEMENT, ROOM, Meeting
+from harness.suite.waiting import TIMEOUT_SECONDS
 
 PHONE = {"viewport": {"width": 360, "height": 640}, "has_touch": True, "is_mobile": True}
 BLOCKED = "--autoplay-policy=document-user-activation-required"

@@ -6,13 +6,13 @@ from pathlib import Path
 
 import trustme
 
-from harness.barrier import catch_up
-from harness.browser import BrowserClient, join_link
-from harness.counters import Above, assert_metrics
-from harness.meeting_page import ROOM, Meeting, wait_for_mutual_video
-from harness.process import serving_process
-from harness.settings import KEY_ID, SECRET
-from harness.tls import certificate, trusting
+from harness.browsers.browser import BrowserClient, join_link
+from harness.browsers.meeting_page import ROOM, Meeting, wait_for_mutual_video
+from harness.clients.barrier import catch_up
+from harness.processes.counters import Above, assert_metrics
+from harness.processes.process import serving_process
+from harness.processes.settings import KEY_ID, SECRET
+from harness.services.tls import certificate, trusting
 from palaver.client import connect
 from palaver.server import make_token
 

@@ -7,12 +7,12 @@ from pathlib import Path
 import pytest
 import trustme
 
-from harness.cluster import open_room_at
-from harness.guest_networks import HOME, ONLY_TLS_443, add_public_addresses
-from harness.guests import TURN_TLS, guests_of, needs_guests, wait_for_mutual_media
-from harness.host_cluster import host_cluster
-from harness.nat import public_address
-from harness.tls import certificate
+from harness.browsers.guests import TURN_TLS, guests_of, needs_guests, wait_for_mutual_media
+from harness.networks.guest_networks import HOME, ONLY_TLS_443, add_public_addresses
+from harness.networks.host_cluster import host_cluster
+from harness.networks.nat import public_address
+from harness.processes.cluster import open_room_at
+from harness.services.tls import certificate
 
 pytestmark = [needs_guests(), pytest.mark.default_timeouts, pytest.mark.shaped_link]
 

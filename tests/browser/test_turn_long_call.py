@@ -13,10 +13,10 @@ from pathlib import Path
 
 import pytest
 
-from harness.guest_networks import HOME, ONLY_TLS_443, SYMMETRIC_NAT
-from harness.guests import TURN_TLS, TURN_UDP, Guest, needs_guests, wait_for_mutual_media
-from harness.one_server import needs_one_server
-from harness.public_server import PEER_TO_PEER, SFU, public_server
+from harness.browsers.guests import TURN_TLS, TURN_UDP, Guest, needs_guests, wait_for_mutual_media
+from harness.deployment.one_server import needs_one_server
+from harness.deployment.public_server import PEER_TO_PEER, SFU, public_server
+from harness.networks.guest_networks import HOME, ONLY_TLS_443, SYMMETRIC_NAT
 
 pytestmark = [*needs_one_server(), needs_guests(), pytest.mark.release, pytest.mark.shaped_link]
 

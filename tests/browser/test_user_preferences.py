@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 from playwright.async_api import expect
 
-from harness.browser import WebSocketProxy
-from harness.meeting_page import ROOM, Meeting
-from harness.raw_client import joined_client
+from harness.browsers.browser import WebSocketProxy
+from harness.browsers.meeting_page import ROOM, Meeting
+from harness.clients.raw_client import joined_client
 
 PULL_OUT = """(video) => {
     const [track] = video.srcObject.getVideoTracks();

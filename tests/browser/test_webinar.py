@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 from playwright.async_api import Locator, expect
 
-from harness.browser import Participant, join_link
-from harness.cluster import process_cluster
-from harness.meeting_page import ROOM, Meeting
-from harness.waiting import poll_until, wait_until
+from harness.browsers.browser import Participant, join_link
+from harness.browsers.meeting_page import ROOM, Meeting
+from harness.processes.cluster import process_cluster
+from harness.suite.waiting import poll_until, wait_until
 from palaver.client import Client, RequestRefused, connect
 
 VIEWERS = 200

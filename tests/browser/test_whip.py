@@ -12,13 +12,13 @@ import pytest
 from aiohttp import web
 from playwright.async_api import JSHandle, Page, expect
 
-from harness.encoder import TONES, encoder
-from harness.manual import code_blocks
-from harness.meeting_page import ROOM, Meeting
-from harness.npm import CLIENT, installed, needs_npm
-from harness.waiting import TIMEOUT_SECONDS, wait_until
-from harness.web_app import serve_application
-from harness.whip import WHIP_ENABLED, endpoint_url
+from harness.apps.web_app import serve_application
+from harness.browsers.meeting_page import ROOM, Meeting
+from harness.programs.manual import code_blocks
+from harness.programs.npm import CLIENT, installed, needs_npm
+from harness.rtc.encoder import TONES, encoder
+from harness.rtc.whip import WHIP_ENABLED, endpoint_url
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.protocol.methods.invitation import CreateInvitation
 from palaver.protocol.methods.room_admin import KickUser
 from palaver.signaling.administration import OPERATOR

@@ -8,10 +8,10 @@ import pytest
 from av import VideoFrame
 from playwright.async_api import expect
 
-from harness.browser import KEPT
-from harness.meeting_page import ROOM, Meeting
-from harness.suites import for_release
-from harness.waiting import TIMEOUT_SECONDS
+from harness.browsers.browser import KEPT
+from harness.browsers.meeting_page import ROOM, Meeting
+from harness.suite.suites import for_release
+from harness.suite.waiting import TIMEOUT_SECONDS
 from palaver.client.peer_call import PeerCall
 from palaver.rtc.patterns import TestPicture, TestTone
 

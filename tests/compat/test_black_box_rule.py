@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from harness.black_box import SourceFile, public_names
-from harness.earlier_release import ROOT
+from harness.releases.black_box import SourceFile, public_names
+from harness.releases.earlier_release import ROOT
 
 HEADER = """
-from harness.earlier_release import file_of
+from harness.releases.earlier_release import file_of
+from harness.wheels import build_wheel  # as in release 0.7
 from palaver.client import connect
 from palaver.rooms.room import Room
 
@@ -31,6 +32,7 @@ def room():
         ("def test_it(): connect()._session", False),
         ("def test_it(monkeypatch): monkeypatch.setattr('palaver.client.LIMIT', 1)", False),
         ("def test_it(): file_of()", False),
+        ("def test_it(): build_wheel()", False),
         ("def test_it(): run('benches.gossip.flood')", False),
         ("@fixture(autouse=True)\ndef prepare(): Room()\ndef test_it(): connect()", False),
     ],

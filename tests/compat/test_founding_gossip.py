@@ -6,7 +6,7 @@ import pickle
 
 import pytest
 
-from harness.waiting import wait_until
+from harness.suite.waiting import wait_until
 from palaver.cluster import (
     BootstrapConfig,
     BroadcastBuffer,

@@ -13,8 +13,8 @@ from typing import Any
 import msgspec
 import pytest
 
-from harness.plane import SDP, Client, Refusal, Stage
-from harness.settings import node_settings
+from harness.processes.settings import node_settings
+from harness.simulation.plane import SDP, Client, Refusal, Stage
 from palaver import signaling
 
 DRAWN = {

@@ -17,13 +17,13 @@ import aiohttp
 import msgspec
 import pytest
 
-from harness.node import running_node
-from harness.nodes import Cluster
-from harness.plane import SDP, Stage
-from harness.raw_client import joined_client
-from harness.settings import node_settings
-from harness.slow_media import PendingOffer, SlowMedia
-from harness.waiting import wait_until
+from harness.clients.raw_client import joined_client
+from harness.processes.node import running_node
+from harness.processes.settings import node_settings
+from harness.simulation.nodes import Cluster
+from harness.simulation.plane import SDP, Stage
+from harness.simulation.slow_media import PendingOffer, SlowMedia
+from harness.suite.waiting import wait_until
 from palaver import gateway, signaling
 from palaver.app import ProtocolError, embed
 from palaver.errors import PalaverError

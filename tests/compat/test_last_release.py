@@ -12,8 +12,8 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from harness.earlier_release import LAST_RELEASE, folders_of, missing_history
-from harness.last_release import Pairing, run_last_release
+from harness.releases.earlier_release import LAST_RELEASE, folders_of, missing_history
+from harness.releases.last_release import Pairing, run_last_release
 
 pytestmark = [
     pytest.mark.slow,

@@ -7,10 +7,10 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from harness.plane import Stage, make_plane
+from harness.simulation.plane import Stage, make_plane
 from palaver.records.replicated_store import VersionedEntry
 from palaver.rooms.standings import RETURN_SECONDS
-from unit.signaling.test_saved_rooms import assert_locked_out, restart
+from unit.records.test_saved_rooms import assert_locked_out, restart
 
 FOLDER = Path(__file__).parent / "saved-rooms"
 

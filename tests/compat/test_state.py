@@ -26,13 +26,13 @@ import pytest
 from typer.testing import CliRunner
 
 from compat import write_state
-from harness.cluster import ClusterNode, process_cluster
-from harness.node import running_node
-from harness.operator import ADMIN_TOKEN
-from harness.process import serving_process
-from harness.settings import node_settings
-from harness.suites import for_release
-from harness.waiting import TIMEOUT_SECONDS, poll_until, wait_until
+from harness.clients.operator import ADMIN_TOKEN
+from harness.processes.cluster import ClusterNode, process_cluster
+from harness.processes.node import running_node
+from harness.processes.process import serving_process
+from harness.processes.settings import node_settings
+from harness.suite.suites import for_release
+from harness.suite.waiting import TIMEOUT_SECONDS, poll_until, wait_until
 from palaver.certificates.manager import CertificateManager
 from palaver.certificates.schedule import OrderHistory
 from palaver.certificates.store import CertificateStore, PendingOrder, create_key, encode_key

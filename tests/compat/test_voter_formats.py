@@ -13,10 +13,10 @@ import msgspec
 import pytest
 
 from compat.write_voter_formats import Workers, record_cluster, record_log
-from harness.node import running_node
-from harness.nodes import Cluster
-from harness.raw_client import joined_client
-from harness.voting import NOTICE_SECONDS, Claimant, is_agreed, leader, majority_at
+from harness.clients.raw_client import joined_client
+from harness.processes.node import running_node
+from harness.simulation.nodes import Cluster
+from harness.simulation.voting import NOTICE_SECONDS, Claimant, is_agreed, leader, majority_at
 from palaver.errors import StartError
 from palaver.features.leases.feature import Leases
 from palaver.sharing import wire

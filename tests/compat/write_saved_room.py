@@ -1,14 +1,14 @@
 """Prints the entries that a release stores for a moderated room at a planned stop, for test_saved_room.py.
 
-`PYTHONPATH=…/python:…/tests python tests/compat/write_saved_room.py` uses the product and the harness of that release.
+`PYTHONPATH=…/python:…/tests python …/tests/compat/write_saved_room.py` uses the product and the harness of that release.
 """
 
 import msgspec
 
-from harness.plane import Stage
-from unit.signaling.test_changed_grants import set_grants
+from harness.simulation.plane import Stage
+from unit.records.test_saved_rooms import restart
+from unit.rooms.test_changed_grants import set_grants
 from unit.signaling.test_prepared_rooms import prepare
-from unit.signaling.test_saved_rooms import restart
 
 if __name__ == "__main__":
     stage = Stage()

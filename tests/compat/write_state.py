@@ -17,11 +17,11 @@ from tempfile import TemporaryDirectory
 from typing import Any
 from unittest.mock import Mock
 
-from harness.cluster import ClusterNode, kill_together, process_cluster
-from harness.command import palaver
-from harness.operator import ADMIN_TOKEN
-from harness.process import serving_process
-from harness.waiting import poll_until
+from harness.clients.operator import ADMIN_TOKEN
+from harness.processes.cluster import ClusterNode, kill_together, process_cluster
+from harness.processes.command import palaver
+from harness.processes.process import serving_process
+from harness.suite.waiting import poll_until
 from palaver.certificates.schedule import OrderHistory
 from palaver.certificates.store import CertificateStore, PendingOrder, create_key, encode_key
 from palaver.client import connect

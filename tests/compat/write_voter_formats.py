@@ -1,6 +1,7 @@
 """Recorder of everything that voters store and send. A release writes its fixture with its own harness:
 
-PYTHONPATH=RELEASE/tests RELEASE/.venv/bin/python tests/compat/write_voter_formats.py > tests/compat/voter-formats/VERSION.json
+PYTHONPATH=RELEASE/tests RELEASE/.venv/bin/python RELEASE/tests/compat/write_voter_formats.py \
+    > tests/compat/voter-formats/VERSION.json
 """
 
 from __future__ import annotations
@@ -8,8 +9,8 @@ from __future__ import annotations
 import json
 from unittest.mock import patch
 
-from harness.nodes import Cluster
-from harness.voting import NOTICE_SECONDS, Claimant
+from harness.simulation.nodes import Cluster
+from harness.simulation.voting import NOTICE_SECONDS, Claimant
 from palaver.native import RaftReplica
 from palaver.sharing import wire
 from palaver.sharing.router import RoomRouter

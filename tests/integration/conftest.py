@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 import uvloop
 
-from harness.doctor import DoctorSetup
-from harness.nats import NATS_LINK_TIMEOUT_SECONDS, nats_server
+from harness.inputs.doctor import DoctorSetup
+from harness.services.nats import NATS_LINK_TIMEOUT_SECONDS, nats_server
 
 NEWEST = Path(__file__).parents[2] / "target/newest/bin"
 

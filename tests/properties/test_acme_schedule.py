@@ -5,7 +5,7 @@ import random
 import msgspec
 import pytest
 
-from harness.suites import seeds
+from harness.suite.suites import seeds
 from palaver.certificates.schedule import DAY, HOUR, ORDER_SECONDS, OrderHistory, Period, renewal_time
 
 START = 1_800_000_000.0

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from harness.agents import STEP, Office
-from harness.suites import seeds
-from harness.takeover import drain
+from harness.histories.takeover import drain
+from harness.simulation.agents import STEP, Office
+from harness.suite.suites import seeds
 from palaver.features.agents.jobs import jobs_of
 from palaver.node.agents import MAX_DELAY_SECONDS
 from palaver.settings import AgentSettings

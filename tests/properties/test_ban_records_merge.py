@@ -9,8 +9,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from harness.ledger import DirectBanStore
-from harness.settings import node_settings
+from harness.processes.settings import node_settings
+from harness.simulation.ledger import DirectBanStore
 from palaver.ledger import MemoryBanStorage
 from palaver.records.bans import BanRecord, BanStore
 from palaver.settings import LiveSettings

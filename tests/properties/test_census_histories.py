@@ -19,9 +19,9 @@ from unittest.mock import patch
 
 import pytest
 
-from harness.nodes import Cluster, ClusterClient, Node, WaitingClient
-from harness.settings import node_settings
-from harness.suites import seeds
+from harness.processes.settings import node_settings
+from harness.simulation.nodes import Cluster, ClusterClient, Node, WaitingClient
+from harness.suite.suites import seeds
 from palaver.links.port import NodeIncarnation
 from palaver.rooms.room import Room
 from palaver.sharing import census

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from harness.nodes import Cluster
-from harness.settings import node_settings
+from harness.processes.settings import node_settings
+from harness.simulation.nodes import Cluster
 from palaver.links.indirect import IndirectLinks
 from palaver.rooms.event_ids import EventIdAllocator
 from palaver.rooms.room import DepartedPeers, Room

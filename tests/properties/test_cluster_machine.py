@@ -13,9 +13,9 @@ from collections import Counter
 
 import pytest
 
-from harness.nodes import Cluster, ConnectionBroken, WaitingClient
-from harness.plane import Client, Refusal, Stage
-from harness.suites import seeds
+from harness.simulation.nodes import Cluster, ConnectionBroken, WaitingClient
+from harness.simulation.plane import Client, Refusal, Stage
+from harness.suite.suites import seeds
 from palaver.rooms.rights import RANK
 from palaver.rooms.turns import SHARE_SECONDS
 from palaver.settings import Settings

@@ -15,7 +15,7 @@ from livekit.protocol.agent import WorkerMessage
 from livekit.protocol.room import CreateRoomRequest, ListRoomsRequest, UpdateParticipantRequest
 from livekit.protocol.rtc import JoinRequest, SignalRequest, WrappedJoinRequest
 
-from harness.door_fuzzing import ROUNDS, mutated, random_message
+from harness.inputs.door_fuzzing import ROUNDS, mutated, random_message
 from palaver.doors.entrance import HttpError
 from palaver.doors.livekit.adapter import read_join_request
 from palaver.doors.livekit.parsing import MAX_FIELDS, MAX_JSON_FIELDS, parse_json, parse_protobuf

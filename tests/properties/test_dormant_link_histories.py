@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from harness.heartbeat_network import create_heartbeat_network, dormancy_in_small_clusters
-from harness.history_judge import judge
-from harness.history_testbed import Scenario
-from harness.nodes import Cluster
-from harness.simulated_histories import SimulatedTestbed, scenario_of, simulate
-from harness.suites import for_release, seeds
+from harness.histories.history_judge import judge
+from harness.histories.history_testbed import Scenario
+from harness.histories.simulated_histories import SimulatedTestbed, scenario_of, simulate
+from harness.simulation.heartbeat_network import create_heartbeat_network, dormancy_in_small_clusters
+from harness.simulation.nodes import Cluster
+from harness.suite.suites import for_release, seeds
 from palaver.links.indirect import SEARCH_SECONDS
 from palaver.links.port import HEARTBEAT_SECONDS, SILENCE_SECONDS
 

@@ -12,9 +12,9 @@ from typing import Any, NamedTuple
 import jwt
 import pytest
 
-from harness.nodes import Cluster, ClusterClient, WaitingClient
-from harness.plane import Refusal, save_rooms
-from harness.settings import KEY_ID, SECRET
+from harness.processes.settings import KEY_ID, SECRET
+from harness.simulation.nodes import Cluster, ClusterClient, WaitingClient
+from harness.simulation.plane import Refusal, save_rooms
 from palaver.auth.tokens import mint
 
 pytestmark = pytest.mark.untimed

@@ -7,9 +7,9 @@ from collections import Counter
 
 import pytest
 
-from harness.plane import Client, Stage
-from harness.random_requests import METHOD_WEIGHTS, ROLES, RandomRequests
-from harness.settings import node_settings
+from harness.inputs.random_requests import METHOD_WEIGHTS, ROLES, RandomRequests
+from harness.processes.settings import node_settings
+from harness.simulation.plane import Client, Stage
 from palaver.protocol.events import ProducerClosed
 from palaver.protocol.methods.table import METHODS
 from palaver.rooms.event_dispatcher import EventDispatcher

@@ -12,9 +12,9 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from harness.plane import Client, Stage, make_plane
-from harness.relay_scenario import NullTracer, RelayScenario, count_native_messages
-from harness.settings import node_settings
+from harness.processes.settings import node_settings
+from harness.simulation.plane import Client, Stage, make_plane
+from harness.simulation.relay_scenario import NullTracer, RelayScenario, count_native_messages
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.conversation import MAX_DATA, SendMessageResult
 from palaver.protocol.types import ChatMode, Role

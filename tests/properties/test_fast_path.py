@@ -9,8 +9,8 @@ from typing import Any
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
-from harness.plane import SDP, Stage
-from harness.settings import node_settings
+from harness.processes.settings import node_settings
+from harness.simulation.plane import SDP, Stage
 from palaver.native import FastPath
 from unit.gateway.raw_websocket import CONTINUATION, PING, TEXT, RawWebSocket, frame, on_uvloop, serving
 

@@ -10,9 +10,9 @@ import random
 
 import pytest
 
-from harness.impatient_clients import IDLE_SECONDS, ImpatientClient
-from harness.loaded_cluster import Cost, LoadedCluster
-from harness.suites import for_release, seeds
+from harness.simulation.impatient_clients import IDLE_SECONDS, ImpatientClient
+from harness.simulation.loaded_cluster import Cost, LoadedCluster
+from harness.suite.suites import for_release, seeds
 from palaver.protocol.close_codes import CloseCode
 from palaver.rooms import session_manager, turns
 from palaver.signaling import admission

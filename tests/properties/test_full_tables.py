@@ -12,8 +12,8 @@ import pytest
 ROOT = Path(__file__).resolve().parents[2]
 ABOUT_RECORDS = (
     "tests/unit/sharing/test_session_ends.py",
-    "tests/unit/signaling/test_invitations.py",
-    "tests/unit/signaling/test_room_locks.py",
+    "tests/unit/records/test_invitations.py",
+    "tests/unit/records/test_room_locks.py",
 )
 
 
@@ -24,7 +24,16 @@ def files_of_guarantees() -> list[str]:
 
 
 def assert_pass_with_full_tables(*arguments: str) -> None:
-    command = [sys.executable, "-m", "pytest", "-p", "harness.full_tables_plugin", "-p", "no:cacheprovider", *arguments]
+    command = [
+        sys.executable,
+        "-m",
+        "pytest",
+        "-p",
+        "harness.suite.full_tables_plugin",
+        "-p",
+        "no:cacheprovider",
+        *arguments,
+    ]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True)
     assert done.returncode == 0, done.stdout[-4000:]  # which is 5 if no test has run
 

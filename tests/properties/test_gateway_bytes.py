@@ -11,7 +11,7 @@ from typing import Any
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
-from harness.waiting import wait_until
+from harness.suite.waiting import wait_until
 from palaver.gateway import ClientGateway
 from palaver.gateway.frames import CloseFrame, close_payload, is_sendable, parse_close
 from palaver.gateway.handshake import (

@@ -11,11 +11,11 @@ from itertools import permutations
 
 import pytest
 
-from harness.history_excuses import describe_excuses
-from harness.history_faults import FAULTS
-from harness.history_judge import judge
-from harness.history_testbed import Scenario
-from harness.simulated_histories import SimulatedTestbed, scenario_of, simulate, stable_member_order
+from harness.histories.history_excuses import describe_excuses
+from harness.histories.history_faults import FAULTS
+from harness.histories.history_judge import judge
+from harness.histories.history_testbed import Scenario
+from harness.histories.simulated_histories import SimulatedTestbed, scenario_of, simulate, stable_member_order
 
 QUICK_SEEDS = range(27)
 SLOW_SEEDS = range(27, 90)

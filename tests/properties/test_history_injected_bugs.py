@@ -10,10 +10,10 @@ from typing import Any, NamedTuple, NoReturn
 
 import pytest
 
-from harness.history import Partition
-from harness.history_judge import judge
-from harness.history_testbed import Scenario
-from harness.simulated_histories import simulate
+from harness.histories.history import Partition
+from harness.histories.history_judge import judge
+from harness.histories.history_testbed import Scenario
+from harness.histories.simulated_histories import simulate
 from palaver.protocol.errors import ProtocolError
 from palaver.sharing.voting.majority import Majority
 from palaver.sharing.wire import LeaseVerdict

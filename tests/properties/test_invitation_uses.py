@@ -6,8 +6,8 @@ import random
 
 import pytest
 
-from harness.nodes import Cluster, ClusterClient
-from harness.plane import Refusal
+from harness.simulation.nodes import Cluster, ClusterClient
+from harness.simulation.plane import Refusal
 
 NODES = "abc"
 GUESTS = 6

@@ -13,10 +13,10 @@ from typing import Any
 
 import pytest
 
-from harness.nodes import Cluster, ClusterClient, ConnectionBroken, Node, WaitingClient
-from harness.plane import Refusal
-from harness.settings import node_settings
-from harness.suites import seeds
+from harness.processes.settings import node_settings
+from harness.simulation.nodes import Cluster, ClusterClient, ConnectionBroken, Node, WaitingClient
+from harness.simulation.plane import Refusal
+from harness.suite.suites import seeds
 from palaver.rooms import turns
 
 NAMES = ("a", "b", "c")

@@ -10,8 +10,8 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from harness.offers import data_channel, media, offer
-from harness.waiting import is_readable
+from harness.inputs.offers import data_channel, media, offer
+from harness.suite.waiting import is_readable
 from palaver.media._engine import Engine, EngineRestarted, RequestCompleted, RequestRefused
 from palaver.sdp import NegotiatedSections, Offer, SdpError
 from palaver.sdp.codecs import NATIVE_CODECS

@@ -11,8 +11,8 @@ from collections.abc import Callable, Iterable
 
 import pytest
 
-from harness.numbered_senders import NumberedSenders
-from harness.suites import seeds
+from harness.simulation.numbered_senders import NumberedSenders
+from harness.suite.suites import seeds
 from properties.test_placement_histories import LAYOUTS
 
 Fault = Callable[[NumberedSenders, random.Random], None]

@@ -7,12 +7,12 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from harness.live_files import copy_live_folder
-from harness.plane import Stage
-from harness.settings import node_settings
-from harness.slow_media import SlowMedia
-from harness.suites import seeds
-from harness.waiting import wait_until
+from harness.processes.live_files import copy_live_folder
+from harness.processes.settings import node_settings
+from harness.simulation.plane import Stage
+from harness.simulation.slow_media import SlowMedia
+from harness.suite.suites import seeds
+from harness.suite.waiting import wait_until
 from palaver.admin import AdminResponse
 from palaver.admin.operation import OperationCall
 from palaver.admin.recordings import RecordingsApi, StartRecordingBody

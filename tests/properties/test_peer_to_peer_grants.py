@@ -7,9 +7,9 @@ from typing import Any, Final
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from harness.offers import data_channel, media, offer
-from harness.plane import Client, Refusal, Stage
-from harness.replication_check import ReplicationCheckStage
+from harness.inputs.offers import data_channel, media, offer
+from harness.simulation.plane import Client, Refusal, Stage
+from harness.simulation.replication_check import ReplicationCheckStage
 from palaver.sdp.text import ParsedSdp
 
 Flow = tuple[str, str, str]

@@ -10,9 +10,9 @@ import random
 
 import pytest
 
-from harness.nodes import Cluster, ClusterClient, WaitingClient
-from harness.settings import node_settings
-from harness.suites import seeds
+from harness.processes.settings import node_settings
+from harness.simulation.nodes import Cluster, ClusterClient, WaitingClient
+from harness.suite.suites import seeds
 
 LAYOUTS: tuple[dict[str, tuple[str, str]], ...] = (
     {"a": ("local", "1"), "b": ("local", "1"), "c": ("local", "2"), "d": ("local", "2")},

@@ -14,9 +14,9 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
-from harness.plane import SDP, Client, Refusal, Stage
-from harness.replication_check import ReplicationCheckStage
-from harness.settings import node_settings
+from harness.processes.settings import node_settings
+from harness.simulation.plane import SDP, Client, Refusal, Stage
+from harness.simulation.replication_check import ReplicationCheckStage
 from palaver.features.leases.table import held_leases
 from palaver.rooms.rights import RANK
 from palaver.rooms.tracks import MAX_LAYER

@@ -8,7 +8,7 @@ from typing import Any
 from hypothesis import given
 from hypothesis import strategies as st
 
-from harness.settings import node_settings
+from harness.processes.settings import node_settings
 from palaver.ledger import MemoryBanStorage
 from palaver.records.replicated_store import ReplicatedEntryStore, VersionedEntry
 from palaver.settings import LiveSettings

@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 
-from harness.cycles import no_reference_cycles
-from harness.nodes import ClusterClient, MediaCluster, Node
-from harness.random_requests import ROLES, RandomRequests
-from harness.settings import node_settings
-from harness.simulated_media import SimulatedMediaNode
+from harness.inputs.random_requests import ROLES, RandomRequests
+from harness.processes.settings import node_settings
+from harness.simulation.cycles import no_reference_cycles
+from harness.simulation.nodes import ClusterClient, MediaCluster, Node
+from harness.simulation.simulated_media import SimulatedMediaNode
 from palaver.signaling.ports import MediaEventListener
 
 STEPS = 200

@@ -8,8 +8,8 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from harness.plane import SDP
-from harness.relay_scenario import RelayScenario, count_framed_events
+from harness.simulation.plane import SDP
+from harness.simulation.relay_scenario import RelayScenario, count_framed_events
 
 peers = st.integers(0, 2)
 receivers = st.one_of(peers, st.sampled_from(["nobody", "", 7, None]))

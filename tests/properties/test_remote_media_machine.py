@@ -10,9 +10,9 @@ from collections import Counter
 
 import pytest
 
-from harness.nodes import MediaCluster, WaitingClient
-from harness.simulated_calls import SimulatedMeeting
-from harness.suites import seeds
+from harness.simulation.nodes import MediaCluster, WaitingClient
+from harness.simulation.simulated_calls import SimulatedMeeting
+from harness.suite.suites import seeds
 from palaver.sharing.media.hosted_media import OWNERLESS_SECONDS
 
 pytestmark = pytest.mark.untimed

@@ -26,7 +26,7 @@ CALLS = (
 
 @pytest.mark.release  # repeats unit tests in a second pytest
 def test_signaling_tests_pass_with_the_room_owner_at_another_node() -> None:
-    plugin = ["-p", "harness.remote_owner_plugin", "-p", "no:cacheprovider"]
+    plugin = ["-p", "harness.suite.remote_owner_plugin", "-p", "no:cacheprovider"]
     files = [TESTS / f"unit/signaling/test_{each}.py" for each in CALLS]
     command = [sys.executable, "-m", "pytest", *plugin, *map(str, files)]
     done = subprocess.run(command, cwd=TESTS.parent, capture_output=True, text=True)

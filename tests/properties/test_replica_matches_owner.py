@@ -10,9 +10,9 @@ from typing import Any
 import msgspec
 import pytest
 
-from harness.nodes import ClusterClient, MediaCluster, Node
-from harness.random_requests import ROLES, RandomRequests
-from harness.settings import node_settings
+from harness.inputs.random_requests import ROLES, RandomRequests
+from harness.processes.settings import node_settings
+from harness.simulation.nodes import ClusterClient, MediaCluster, Node
 from palaver.features.agents.feature import Agents
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.joins import JoinGrants

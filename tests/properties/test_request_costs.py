@@ -1,6 +1,6 @@
 """The cost of a request grows at most linearly with the items that it processes, and is charged to the rate limit.
 
-The requests are listed in `harness.crowd`. A new method, or a new list in its params, fails until it is added there.
+The requests are listed in `harness.inputs.crowd`. A new method, or a new list in its params, fails until it is added there.
 """
 
 from __future__ import annotations
@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 from msgspec import inspect
 
-from harness.crowd import CrowdedRoom
-from harness.suites import slow
+from harness.inputs.crowd import CrowdedRoom
+from harness.suite.suites import slow
 from palaver.protocol.methods.table import METHODS
 
 pytestmark = pytest.mark.untimed

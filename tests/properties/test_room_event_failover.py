@@ -9,11 +9,11 @@ from typing import Any
 
 import pytest
 
-from harness.nodes import ClusterClient
-from harness.plane import Refusal
-from harness.replayed_room import ReplayedRoom
-from harness.suites import seeds
-from harness.webhook_cluster import WebhookCluster
+from harness.apps.replayed_room import ReplayedRoom
+from harness.simulation.nodes import ClusterClient
+from harness.simulation.plane import Refusal
+from harness.simulation.webhook_cluster import WebhookCluster
+from harness.suite.suites import seeds
 from palaver.signaling.administration import OPERATOR
 
 NODES = ("a", "b", "c")

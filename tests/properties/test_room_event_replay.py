@@ -9,10 +9,10 @@ from typing import Any
 import msgspec
 import pytest
 
-from harness.plane import Refusal, Stage
-from harness.replayed_room import ReplayedRoom
-from harness.settings import node_settings
-from harness.suites import seeds
+from harness.apps.replayed_room import ReplayedRoom
+from harness.processes.settings import node_settings
+from harness.simulation.plane import Refusal, Stage
+from harness.suite.suites import seeds
 from palaver.admin.schemas import ParticipantBody
 from palaver.protocol.methods.conversation import UpdateRoom
 from palaver.protocol.methods.prepared import PrepareRoom

@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from harness.clock import Clock
-from harness.ledger import HeldDisk
-from harness.settings import node_settings
-from harness.suites import seeds
+from harness.processes.settings import node_settings
+from harness.simulation.clock import Clock
+from harness.simulation.ledger import HeldDisk
+from harness.suite.suites import seeds
 from palaver.ledger import SqliteBanStorage
 from palaver.records.replicated_store import SWEEP_SECONDS, ReplicatedEntryStore, VersionedEntry
 from palaver.records.write_queue import WriteQueue

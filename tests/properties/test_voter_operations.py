@@ -6,9 +6,8 @@ import random
 
 import pytest
 
-from harness.nodes import Cluster
-from harness.suites import seeds
-from harness.voting import (
+from harness.simulation.nodes import Cluster
+from harness.simulation.voting import (
     Claimant,
     assert_one_holder_at_a_time,
     expecting,
@@ -19,6 +18,7 @@ from harness.voting import (
     split,
     stop_orderly,
 )
+from harness.suite.suites import seeds
 from palaver.sharing.voters import voters_among
 
 

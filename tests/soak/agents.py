@@ -24,9 +24,9 @@ from typing import NamedTuple
 
 sys.path.insert(0, str(Path(__file__).parent.parent))
 
-from harness.agent_worker import Caller, agent_worker, list_workers
-from harness.cluster import process_cluster
-from harness.waiting import poll_until
+from harness.clients.agent_worker import Caller, agent_worker, list_workers
+from harness.processes.cluster import process_cluster
+from harness.suite.waiting import poll_until
 from palaver.client import connect
 
 LIMIT_SECONDS = {signal.SIGKILL: 1.5, signal.SIGSTOP: 3.0}

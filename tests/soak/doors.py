@@ -21,11 +21,22 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).parent.parent))
 
-from harness.costly_inputs import INPUTS, cost_of, measured_node, memory_of, warm_up
-from harness.entrances import API_CALLER, LIVEKIT, PARTICIPANT, WHEP, WHIP, WORKER, Client, entered, is_admitted, rpc
-from harness.operator import ADMIN_TOKEN, ask
-from harness.process import NodeProcess
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.clients.entrances import (
+    API_CALLER,
+    LIVEKIT,
+    PARTICIPANT,
+    WHEP,
+    WHIP,
+    WORKER,
+    Client,
+    entered,
+    is_admitted,
+    rpc,
+)
+from harness.clients.operator import ADMIN_TOKEN, ask
+from harness.inputs.costly_inputs import INPUTS, cost_of, measured_node, memory_of, warm_up
+from harness.processes.process import NodeProcess
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 
 MIB = 1 << 20
 MAX_TURN_SECONDS = 0.1

@@ -31,12 +31,12 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).parent.parent))
 
-from harness.history import History
-from harness.history_excuses import Excuse, describe_excuses
-from harness.history_faults import FAULTS
-from harness.history_judge import Verdict, Violation, judge
-from harness.history_testbed import Scenario
-from harness.simulated_histories import scenario_of, simulate
+from harness.histories.history import History
+from harness.histories.history_excuses import Excuse, describe_excuses
+from harness.histories.history_faults import FAULTS
+from harness.histories.history_judge import Verdict, Violation, judge
+from harness.histories.history_testbed import Scenario
+from harness.histories.simulated_histories import scenario_of, simulate
 
 EXAMPLES = 6
 """Number of scenarios that are printed for each kind of violation."""
@@ -44,7 +44,7 @@ EXAMPLES = 6
 
 def choose_scenario(options: argparse.Namespace, seed: int) -> Scenario:
     if options.real:
-        from harness.real_histories import real_scenario_of
+        from harness.histories.real_histories import real_scenario_of
 
         scenario = real_scenario_of(seed)
     else:
@@ -58,7 +58,7 @@ def choose_scenario(options: argparse.Namespace, seed: int) -> Scenario:
 def run(is_real: bool, scenario: Scenario) -> list[History]:
     if not is_real:
         return simulate(scenario)
-    from harness.real_histories import run_on_hosts
+    from harness.histories.real_histories import run_on_hosts
 
     with tempfile.TemporaryDirectory(prefix="palaver-histories-") as directory:
         return asyncio.run(run_on_hosts(Path(directory), scenario))

@@ -26,7 +26,7 @@ import numpy as np
 
 sys.path.insert(0, str(Path(__file__).parents[1]))
 
-from harness.mp4 import encoded_tone, encoded_video
+from harness.rtc.mp4 import encoded_tone, encoded_video
 from palaver.recording.recording_folder import LiveStream, RecordingFolder
 from palaver.recording.stream_recorder import StreamRecorder
 from palaver.rtc.timeline import FrameTimestampConverter, MediaTimeline

@@ -19,7 +19,7 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).parent.parent))
 
-from harness.operations import LAYOUTS, OPERATIONS, OperationSequence, run_sequence, sequence_of
+from harness.histories.operations import LAYOUTS, OPERATIONS, OperationSequence, run_sequence, sequence_of
 
 
 def passes(sequence: OperationSequence) -> bool:

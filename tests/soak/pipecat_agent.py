@@ -11,12 +11,12 @@ from pathlib import Path
 
 import pytest
 
-from harness.agent_worker import worker_variables
-from harness.command import clean_environ
-from harness.manual import ROOT, code_blocks
-from harness.node import running_node
-from harness.venvs import python_with
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.clients.agent_worker import worker_variables
+from harness.processes.command import clean_environ
+from harness.processes.node import running_node
+from harness.programs.manual import ROOT, code_blocks
+from harness.programs.venvs import python_with
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import Client, connect
 from palaver.features.agents.jobs import heartbeat_of, jobs_of
 from palaver.rtc.patterns import TestTone

@@ -37,15 +37,15 @@ from av.error import FFmpegError
 from botocore.exceptions import ClientError
 from livekit import api
 
-from harness.host_network import HostNetwork
-from harness.machine import PYTHON, Machine, running_machine
-from harness.media import LOOPBACK
-from harness.mp4 import Mp4
-from harness.object_store import ACCESS_KEY, BUCKET, SECRET_KEY, ObjectStore
-from harness.operator import ADMIN_TOKEN
-from harness.settings import KEY_ID, SECRET
-from harness.waiting import TIMEOUT_SECONDS, wait_until
-from harness.webhook_receiver import WebhookReceiver, webhook_receiver
+from harness.apps.webhook_receiver import WebhookReceiver, webhook_receiver
+from harness.clients.operator import ADMIN_TOKEN
+from harness.deployment.machine import PYTHON, Machine, running_machine
+from harness.networks.host_network import HostNetwork
+from harness.processes.settings import KEY_ID, SECRET
+from harness.rtc.media import LOOPBACK
+from harness.rtc.mp4 import Mp4
+from harness.services.object_store import ACCESS_KEY, BUCKET, SECRET_KEY, ObjectStore
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.auth.tokens import mint
 from palaver.client import TestPicture, TestTone, connect
 from palaver.server import AdminError, AdminUnreachable, AsyncAdmin

@@ -23,9 +23,9 @@ import aiohttp
 
 sys.path.insert(0, str(Path(__file__).parent.parent))
 
-from harness.node import running_node
-from harness.settings import KEY_ID, SECRET
-from harness.waiting import TIMEOUT_SECONDS
+from harness.processes.node import running_node
+from harness.processes.settings import KEY_ID, SECRET
+from harness.suite.waiting import TIMEOUT_SECONDS
 from palaver.auth.tokens import mint
 
 GROWTH_ALLOWED = 0.15

@@ -18,10 +18,10 @@ from typing import Any
 
 import pytest
 
-from harness import core_member
-from harness.earlier_release import RELEASE_0_2, RELEASE_0_3, chosen_release, earlier_python, is_older
-from harness.host_network import HostNetwork, needs_hosts
-from harness.waiting import TIMEOUT_SECONDS
+from harness.networks.host_network import HostNetwork, needs_hosts
+from harness.releases import core_member
+from harness.releases.earlier_release import RELEASE_0_2, RELEASE_0_3, chosen_release, earlier_python, is_older
+from harness.suite.waiting import TIMEOUT_SECONDS
 from palaver.core import ArgumentError, BroadcastReceived, KeyManager, MessageReceived
 from unit.core.conftest import CLUSTER, Make, Node, cluster_of
 from unit.core.conftest import node as node
@@ -35,7 +35,7 @@ pytestmark = pytest.mark.timeout(1_800)
 
 
 class EarlierMember:
-    """Process with harness/core_member.py."""
+    """Process with harness/releases/core_member.py."""
 
     def __init__(self, process: subprocess.Popen[str]) -> None:
         self.process = process

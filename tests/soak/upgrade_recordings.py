@@ -16,13 +16,13 @@ from typing import Any
 
 import pytest
 
-from harness.earlier_release import RELEASE_0_4, earlier_python
-from harness.media import LOOPBACK
-from harness.mp4 import Mp4
-from harness.object_store import ACCESS_KEY, BUCKET, SECRET_KEY, ObjectStore, needs_store
-from harness.operator import ADMIN_SETTINGS, ADMIN_TOKEN
-from harness.process import NodeProcess, serving_process
-from harness.waiting import wait_until
+from harness.clients.operator import ADMIN_SETTINGS, ADMIN_TOKEN
+from harness.processes.process import NodeProcess, serving_process
+from harness.releases.earlier_release import RELEASE_0_4, earlier_python
+from harness.rtc.media import LOOPBACK
+from harness.rtc.mp4 import Mp4
+from harness.services.object_store import ACCESS_KEY, BUCKET, SECRET_KEY, ObjectStore, needs_store
+from harness.suite.waiting import wait_until
 from palaver.client import TestTone, connect
 from palaver.server import AsyncAdmin
 

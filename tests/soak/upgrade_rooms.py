@@ -18,13 +18,13 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from harness.cluster import ClusterNode, ProcessCluster, kill_together, process_cluster
-from harness.earlier_release import chosen_release, earlier_python, is_refused
-from harness.media import LOOPBACK, Sink
-from harness.raw_client import connected_client, joined_client
-from harness.spanning_rooms import FPS, exchange_video, media_nodes, wait_for_video
-from harness.video_measurements import NATIVE, without_ice_timeout
-from harness.waiting import poll_until, wait_until
+from harness.clients.raw_client import connected_client, joined_client
+from harness.processes.cluster import ClusterNode, ProcessCluster, kill_together, process_cluster
+from harness.releases.earlier_release import chosen_release, earlier_python, is_refused
+from harness.rtc.media import LOOPBACK, Sink
+from harness.rtc.spanning_rooms import FPS, exchange_video, media_nodes, wait_for_video
+from harness.rtc.video_measurements import NATIVE, without_ice_timeout
+from harness.suite.waiting import poll_until, wait_until
 from palaver.client import Client, ClientError, RequestRefused, connect
 from palaver.rtc.patterns import TestTone
 from palaver.sharing.media.hosted_media import OWNERLESS_SECONDS

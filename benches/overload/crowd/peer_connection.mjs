@@ -19,7 +19,7 @@ const DISCONNECTED_MS = 5000;
 const FAILED_MS = 15_000;
 const CREDENTIALS = /^a=(ice-ufrag|ice-pwd|fingerprint):.*/gm;
 
-const chromiumOffer = readFileSync(new URL("../../../tests/harness/chromium_offer.sdp", import.meta.url), "utf8");
+const chromiumOffer = readFileSync(new URL("../../../tests/harness/rtc/chromium_offer.sdp", import.meta.url), "utf8");
 const [SESSION, ...SECTIONS] = chromiumOffer.replace(/\r?\n/g, "\r\n").split(/^(?=m=)/m);
 const sectionOf = (kind, direction = "") => SECTIONS.find((text) => text.startsWith(`m=${kind}`) && text.includes(`a=${direction}`));
 const lineOf = (sdp, name) => new RegExp(`^a=${name}:.*`, "m").exec(sdp)[0];

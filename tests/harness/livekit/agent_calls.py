@@ -10,11 +10,11 @@ import time
 from collections.abc import AsyncIterator, Callable
 from typing import Any
 
+from harness.clients.operator import ask
 from harness.livekit.agent_tones import BACK, REPLIES
 from harness.livekit.client import LiveKitClient, process_client
-from harness.operator import ask
-from harness.process import NodeProcess
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.processes.process import NodeProcess
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 
 AGENT_TIMEOUT_SECONDS = 3 * TIMEOUT_SECONDS
 """Timeout of each step, in seconds. The SDK takes a minute to start on a busy machine."""

@@ -14,10 +14,10 @@ from livekit.protocol import agent
 
 from harness.livekit.client import HERE
 from harness.livekit.server_sdks import http_url
-from harness.node import RunningNode
-from harness.settings import KEY_ID, SECRET
-from harness.venvs import python_with
-from harness.waiting import TIMEOUT_SECONDS
+from harness.processes.node import RunningNode
+from harness.processes.settings import KEY_ID, SECRET
+from harness.programs.venvs import python_with
+from harness.suite.waiting import TIMEOUT_SECONDS
 from palaver.server import ANY_ROOM, make_token
 
 SDK = "livekit-agents"

@@ -14,9 +14,9 @@ from typing import Any
 
 from playwright.async_api import Browser, Page
 
-from harness.browser import SMALL_CAMERA
-from harness.npm import installed
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.browsers.browser import SMALL_CAMERA
+from harness.programs.npm import installed
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 
 HERE = Path(__file__).parent
 

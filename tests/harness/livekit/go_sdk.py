@@ -9,8 +9,8 @@ import av
 import numpy as np
 import pytest
 
-from harness.go import GO, go_program, upgraded_module
 from harness.livekit.client import HERE
+from harness.programs.go import GO, go_program, upgraded_module
 
 needs_go = pytest.mark.skipif(GO is None, reason="go is not installed (Debian: golang)")
 RATE = 48_000

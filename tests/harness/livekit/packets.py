@@ -9,8 +9,8 @@ import msgspec
 from livekit.protocol.models import DataPacket
 from livekit.protocol.room import SendDataRequest
 
-from harness.plane import Client, Stage
-from harness.slow_media import QuietMedia
+from harness.simulation.plane import Client, Stage
+from harness.simulation.slow_media import QuietMedia
 from palaver.admin import AdminApi
 from palaver.doors.livekit.data_packets import LOSSY, DataPacketRouter
 from palaver.doors.livekit.data_track_router import DATA_TRACK_LABEL

@@ -10,10 +10,10 @@ from typing import Any
 from aiohttp import ClientSession, ClientWebSocketResponse
 from livekit.protocol.rtc import SignalRequest, SignalResponse
 
-from harness.node import RunningNode
-from harness.process import NodeProcess
-from harness.waiting import TIMEOUT_SECONDS
-from harness.whip import endpoint_url
+from harness.processes.node import RunningNode
+from harness.processes.process import NodeProcess
+from harness.rtc.whip import endpoint_url
+from harness.suite.waiting import TIMEOUT_SECONDS
 
 
 @asynccontextmanager

@@ -15,15 +15,15 @@ from typing import Any
 from livekit.protocol.room import MoveParticipantRequest, UpdateSubscriptionsRequest
 from playwright.async_api import Error
 
-from harness.cluster import process_cluster
 from harness.livekit.balancer import balancer
 from harness.livekit.client import LiveKitClient, Sdk
 from harness.livekit.server_api import call_api, server_token
-from harness.media import LOOPBACK, Sink
-from harness.node import RunningNode
-from harness.settings import KEY_ID, SECRET
-from harness.video_measurements import NATIVE
-from harness.waiting import wait_until
+from harness.processes.cluster import process_cluster
+from harness.processes.node import RunningNode
+from harness.processes.settings import KEY_ID, SECRET
+from harness.rtc.media import LOOPBACK, Sink
+from harness.rtc.video_measurements import NATIVE
+from harness.suite.waiting import wait_until
 from palaver.auth.tokens import mint
 from palaver.client import Client, connect
 from palaver.rtc.patterns import TestPicture, TestTone

@@ -11,10 +11,10 @@ import aiohttp
 import jwt
 from google.protobuf.message import Message
 
-from harness.formation import wait_until_formed
 from harness.livekit.server_sdks import http_url
-from harness.node import RunningNode, running_node
-from harness.settings import KEY_ID, SECRET
+from harness.processes.formation import wait_until_formed
+from harness.processes.node import RunningNode, running_node
+from harness.processes.settings import KEY_ID, SECRET
 
 
 class Reply(NamedTuple):

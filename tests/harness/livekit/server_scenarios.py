@@ -12,10 +12,10 @@ from typing import Any, NamedTuple
 
 import pytest
 
+from harness.clients.raw_client import RawClient, connected_client, joined_client
 from harness.livekit.server_sdks import Call, ServerRefused
-from harness.node import RunningNode
-from harness.raw_client import RawClient, connected_client, joined_client
-from harness.waiting import TIMEOUT_SECONDS
+from harness.processes.node import RunningNode
+from harness.suite.waiting import TIMEOUT_SECONDS
 
 
 class Scene(NamedTuple):

@@ -17,10 +17,10 @@ from livekit import api
 from livekit.protocol import room as protocol
 
 from harness.livekit.client import HERE
-from harness.node import RunningNode
-from harness.npm import installed, needs_npm, needs_websocket, node_command
-from harness.settings import KEY_ID, SECRET
-from harness.waiting import TIMEOUT_SECONDS
+from harness.processes.node import RunningNode
+from harness.processes.settings import KEY_ID, SECRET
+from harness.programs.npm import installed, needs_npm, needs_websocket, node_command
+from harness.suite.waiting import TIMEOUT_SECONDS
 
 Call = Callable[..., Awaitable[Any]]
 """Function that calls a method, and returns the response as JSON or raises ServerRefused."""

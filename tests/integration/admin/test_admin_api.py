@@ -13,11 +13,11 @@ from urllib.parse import quote
 import aiohttp
 import pytest
 
-from harness.node import RunningNode, running_node
-from harness.operator import ADMIN_TOKEN, OPERATOR
-from harness.raw_client import joined_client
-from harness.unreachable_addresses import UNUSED_ADDRESS
-from harness.waiting import TIMEOUT_SECONDS
+from harness.clients.operator import ADMIN_TOKEN, OPERATOR
+from harness.clients.raw_client import joined_client
+from harness.networks.unreachable_addresses import UNUSED_ADDRESS
+from harness.processes.node import RunningNode, running_node
+from harness.suite.waiting import TIMEOUT_SECONDS
 from palaver.admin.web import MAX_BODY_BYTES
 from palaver.cli.local_node import LocalNodeClient
 from palaver.server import Admin

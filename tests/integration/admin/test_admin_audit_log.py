@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from harness.counters import assert_metrics
-from harness.node import running_node
-from harness.operator import ADMIN_TOKEN, OPERATOR
-from harness.raw_client import joined_client
+from harness.clients.operator import ADMIN_TOKEN, OPERATOR
+from harness.clients.raw_client import joined_client
+from harness.processes.counters import assert_metrics
+from harness.processes.node import running_node
 
 CLIENT = "192.0.2.7"
 

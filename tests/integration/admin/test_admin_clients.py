@@ -15,10 +15,10 @@ import msgspec
 import pytest
 import trustme
 
-from harness.node import running_node
-from harness.operator import ADMIN_TOKEN
-from harness.settings import KEY_ID, SECRET
-from harness.tls import certificate, trusting
+from harness.clients.operator import ADMIN_TOKEN
+from harness.processes.node import running_node
+from harness.processes.settings import KEY_ID, SECRET
+from harness.services.tls import certificate, trusting
 from palaver.client import connect
 from palaver.server import Admin, AdminError, AdminUnreachable, AsyncAdmin, PartialListWarning, make_token, types
 

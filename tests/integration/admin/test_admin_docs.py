@@ -14,14 +14,14 @@ from typing import Literal
 import pytest
 from aiohttp import ClientConnectorError, ClientSession
 
-from harness.manual import code_blocks, run_example, wait_for_line
-from harness.node import running_node
-from harness.npm import link_client, needs_websocket
-from harness.operator import ADMIN_TOKEN
-from harness.ports import free_port
-from harness.raw_client import joined_client
-from harness.settings import KEY_ID, SECRET
-from harness.waiting import TIMEOUT_SECONDS
+from harness.clients.operator import ADMIN_TOKEN
+from harness.clients.raw_client import joined_client
+from harness.networks.ports import free_port
+from harness.processes.node import running_node
+from harness.processes.settings import KEY_ID, SECRET
+from harness.programs.manual import code_blocks, run_example, wait_for_line
+from harness.programs.npm import link_client, needs_websocket
+from harness.suite.waiting import TIMEOUT_SECONDS
 from palaver.client import ConnectionLost, RequestRefused, connect
 
 pytestmark = pytest.mark.quick

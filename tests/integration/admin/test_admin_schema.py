@@ -9,9 +9,9 @@ from urllib.parse import parse_qsl, urlsplit
 import pytest
 from hypothesis import HealthCheck, given, settings
 
-from harness.operator import ADMIN_TOKEN, OPERATOR
-from harness.process import dev_node
-from harness.suites import for_release
+from harness.clients.operator import ADMIN_TOKEN, OPERATOR
+from harness.processes.process import dev_node
+from harness.suite.suites import for_release
 
 pytestmark = pytest.mark.untimed
 

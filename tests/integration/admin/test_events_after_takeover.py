@@ -7,13 +7,13 @@ from contextlib import closing
 from pathlib import Path
 from typing import Any
 
-from harness.cluster import ClusterNode, process_cluster
-from harness.media import LOOPBACK
-from harness.nats import also_over_nats_for_release
-from harness.replayed_room import ReplayedRoom
-from harness.settings import KEY_ID
-from harness.waiting import wait_until
-from harness.webhook_receiver import WebhookReceiver, webhook_receiver
+from harness.apps.replayed_room import ReplayedRoom
+from harness.apps.webhook_receiver import WebhookReceiver, webhook_receiver
+from harness.processes.cluster import ClusterNode, process_cluster
+from harness.processes.settings import KEY_ID
+from harness.rtc.media import LOOPBACK
+from harness.services.nats import also_over_nats_for_release
+from harness.suite.waiting import wait_until
 from palaver.client import connect
 
 ROOM = "hearing"

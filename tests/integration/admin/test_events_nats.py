@@ -13,11 +13,11 @@ import nats
 import pytest
 from nats.js import JetStreamContext
 
-from harness.counters import assert_counters
-from harness.nats import NatsServer, nats_server, needs_nats
-from harness.node import RunningNode, running_node
-from harness.raw_client import CALL_EVENTS, join_publish_and_leave, joined_client
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.clients.raw_client import CALL_EVENTS, join_publish_and_leave, joined_client
+from harness.processes.counters import assert_counters
+from harness.processes.node import RunningNode, running_node
+from harness.services.nats import NatsServer, nats_server, needs_nats
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.webhooks import nats_delivery
 
 pytestmark = [needs_nats, pytest.mark.usefixtures("programs")]

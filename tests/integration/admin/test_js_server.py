@@ -17,11 +17,11 @@ from typing import Any
 import pytest
 from aiohttp import web
 
-from harness.node import running_node
-from harness.npm import CLIENT, needs_websocket, node_command
-from harness.operator import ADMIN_TOKEN
-from harness.settings import KEY_ID, SECRET
-from harness.web_app import serve_application
+from harness.apps.web_app import serve_application
+from harness.clients.operator import ADMIN_TOKEN
+from harness.processes.node import running_node
+from harness.processes.settings import KEY_ID, SECRET
+from harness.programs.npm import CLIENT, needs_websocket, node_command
 from palaver.client import connect
 from palaver.protocol.mixes import Mix, Mp4Options, RecordingPart
 from palaver.recording import part_folder
@@ -40,7 +40,7 @@ from palaver.text.shared_secrets import secret_variants
 
 pytestmark = needs_websocket
 KEYS = {KEY_ID: SECRET}
-RUNNER = Path(__file__).parents[2] / "harness/js_server.mjs"
+RUNNER = Path(__file__).parents[2] / "harness/clients/js_server.mjs"
 
 
 def ask(*questions: list[Any]) -> list[dict[str, Any]]:

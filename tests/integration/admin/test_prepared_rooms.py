@@ -10,12 +10,12 @@ from typing import Any
 
 import pytest
 
-from harness.cluster import ClusterNode, process_cluster
-from harness.command import palaver
-from harness.nats import also_over_nats_for_release
-from harness.operator import ADMIN_SETTINGS, ADMIN_TOKEN
-from harness.process import serving_process
-from harness.waiting import poll_until
+from harness.clients.operator import ADMIN_SETTINGS, ADMIN_TOKEN
+from harness.processes.cluster import ClusterNode, process_cluster
+from harness.processes.command import palaver
+from harness.processes.process import serving_process
+from harness.services.nats import also_over_nats_for_release
+from harness.suite.waiting import poll_until
 from palaver.client import ConnectionLost, RequestRefused, connect
 from palaver.server import Admin
 

@@ -13,9 +13,9 @@ from uuid import uuid4
 
 import pytest
 
-from harness.node import running_node
-from harness.operator import ADMIN_TOKEN
-from harness.settings import KEY_ID, SECRET
+from harness.clients.operator import ADMIN_TOKEN
+from harness.processes.node import running_node
+from harness.processes.settings import KEY_ID, SECRET
 from palaver.client import RequestRefused, connect
 from palaver.server import (
     ANY_ROOM,

@@ -12,7 +12,7 @@ import pytest
 from fastapi import FastAPI, Request
 from fastapi.testclient import TestClient
 
-from harness.settings import KEY_ID, SECRET
+from harness.processes.settings import KEY_ID, SECRET
 from palaver import token_issuing
 from palaver.server import JoinAuthorizationResponse, TokenClaims, read_question, sign_webhook, types
 

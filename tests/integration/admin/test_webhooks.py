@@ -10,13 +10,13 @@ from typing import Any
 
 import pytest
 
-from harness.counters import assert_metrics
-from harness.node import RunningNode, running_node
-from harness.operator import ADMIN_TOKEN
-from harness.raw_client import CALL_EVENTS, join_publish_and_leave, joined_client
-from harness.settings import KEY_ID, SECRET
-from harness.waiting import TIMEOUT_SECONDS, wait_until
-from harness.webhook_receiver import WebhookReceiver, webhook_receiver
+from harness.apps.webhook_receiver import WebhookReceiver, webhook_receiver
+from harness.clients.operator import ADMIN_TOKEN
+from harness.clients.raw_client import CALL_EVENTS, join_publish_and_leave, joined_client
+from harness.processes.counters import assert_metrics
+from harness.processes.node import RunningNode, running_node
+from harness.processes.settings import KEY_ID, SECRET
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.webhooks.journal import Journal
 
 

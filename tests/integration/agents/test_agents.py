@@ -12,14 +12,14 @@ from typing import Any
 
 import pytest
 
-from harness.agent_worker import agent_worker, worker_variables
-from harness.command import palaver
-from harness.counters import assert_metrics
-from harness.manual import code_blocks, run_example
-from harness.node import RunningNode, running_node
-from harness.operator import ADMIN_TOKEN
-from harness.settings import KEY_ID, SECRET
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.clients.agent_worker import agent_worker, worker_variables
+from harness.clients.operator import ADMIN_TOKEN
+from harness.processes.command import palaver
+from harness.processes.counters import assert_metrics
+from harness.processes.node import RunningNode, running_node
+from harness.processes.settings import KEY_ID, SECRET
+from harness.programs.manual import code_blocks, run_example
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import Client, connect
 from palaver.features.agents.jobs import jobs_of
 from palaver.node.agents import AgentDispatcher

@@ -1,6 +1,6 @@
 """Agents in a cluster of real processes, whose workers are killed and frozen again and again.
 
-unit/signaling/test_agents.py checks the time of a takeover on a simulated clock, and `make soak-agents` measures it.
+unit/features/agents/test_agents.py checks the time of a takeover on a simulated clock, and `make soak-agents` measures it.
 """
 
 from __future__ import annotations
@@ -14,10 +14,10 @@ from pathlib import Path
 
 import pytest
 
-from harness.agent_worker import Caller, agent_worker, list_workers
-from harness.cluster import process_cluster
-from harness.nats import also_over_nats_for_release
-from harness.waiting import poll_until
+from harness.clients.agent_worker import Caller, agent_worker, list_workers
+from harness.processes.cluster import process_cluster
+from harness.services.nats import also_over_nats_for_release
+from harness.suite.waiting import poll_until
 from palaver.client import connect
 
 ROOMS = 6

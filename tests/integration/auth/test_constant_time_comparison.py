@@ -7,9 +7,9 @@ import time
 
 import pytest
 
-from harness.node import running_node
-from harness.operator import ADMIN_TOKEN
-from harness.settings import KEY_ID, SECRET
+from harness.clients.operator import ADMIN_TOKEN
+from harness.processes.node import running_node
+from harness.processes.settings import KEY_ID, SECRET
 from palaver.auth.tokens import TokenVerifier, mint
 from palaver.protocol.errors import ProtocolError
 from palaver.settings import AuthSettings

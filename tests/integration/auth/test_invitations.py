@@ -8,12 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from harness.cluster import ClusterNode, process_cluster
-from harness.command import palaver
-from harness.nats import also_over_nats_for_release
-from harness.node import running_node
-from harness.operator import ADMIN_TOKEN
-from harness.raw_client import joined_client
+from harness.clients.operator import ADMIN_TOKEN
+from harness.clients.raw_client import joined_client
+from harness.processes.cluster import ClusterNode, process_cluster
+from harness.processes.command import palaver
+from harness.processes.node import running_node
+from harness.services.nats import also_over_nats_for_release
 from integration.failures.test_planned_restart import assert_locked_out
 from palaver.client import RequestRefused, connect
 from palaver.server import Admin, AdminError

@@ -8,13 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from harness.application import Application, application
-from harness.cluster import process_cluster
-from harness.media import LOOPBACK
-from harness.node import RunningNode, running_node
-from harness.raw_client import joined_client
-from harness.settings import KEY_ID, node_settings
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.apps.application import Application, application
+from harness.clients.raw_client import joined_client
+from harness.processes.cluster import process_cluster
+from harness.processes.node import RunningNode, running_node
+from harness.processes.settings import KEY_ID, node_settings
+from harness.rtc.media import LOOPBACK
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import Client, RequestRefused, connect
 
 

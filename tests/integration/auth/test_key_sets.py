@@ -16,11 +16,11 @@ from aiohttp import web
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from jwt.algorithms import OKPAlgorithm
 
-from harness.node import running_node
-from harness.raw_client import connected_client
-from harness.settings import node_settings
-from harness.unreachable_addresses import UNUSED_ADDRESS
-from harness.web_app import serve_application
+from harness.apps.web_app import serve_application
+from harness.clients.raw_client import connected_client
+from harness.networks.unreachable_addresses import UNUSED_ADDRESS
+from harness.processes.node import running_node
+from harness.processes.settings import node_settings
 from palaver.auth.keys import Keys
 from palaver.errors import SettingsError
 from palaver.http import key_sets

@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from harness.media import LOOPBACK, Sink
-from harness.node import running_node
+from harness.processes.node import running_node
+from harness.rtc.media import LOOPBACK, Sink
 from palaver.client import Client, connect
 from palaver.client.peer_call import PeerCall
 from palaver.rtc.patterns import TestPicture, TestTone

@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 import trustme
 
-from harness.node import RunningNode, running_node
-from harness.tls import trusting
-from harness.waiting import TIMEOUT_SECONDS
+from harness.processes.node import RunningNode, running_node
+from harness.services.tls import trusting
+from harness.suite.waiting import TIMEOUT_SECONDS
 from palaver.auth.tokens import mint
 from palaver.client import connect
 from palaver.node import reload as node_reload

@@ -9,8 +9,8 @@ import time
 
 import pytest
 
-from harness.manual import code_blocks
-from harness.permission_tables import CLAIMS, DEFAULT_GRANTS
+from harness.inputs.permission_tables import CLAIMS, DEFAULT_GRANTS
+from harness.programs.manual import code_blocks
 from palaver.auth.tokens import ParticipantJwtPayload, TokenVerifier, VideoGrants
 from palaver.rooms.rights import Grants
 from palaver.settings import AuthSettings

@@ -13,10 +13,10 @@ from typing import Any, NamedTuple, get_args
 
 import pytest
 
-from harness.node import running_node
-from harness.npm import link_client, needs_websocket, node_command
-from harness.permission_tables import CLAIMS, DEFAULT_GRANTS
-from harness.settings import KEY_ID, SECRET
+from harness.inputs.permission_tables import CLAIMS, DEFAULT_GRANTS
+from harness.processes.node import running_node
+from harness.processes.settings import KEY_ID, SECRET
+from harness.programs.npm import link_client, needs_websocket, node_command
 from palaver import token_issuing
 from palaver.auth.tokens import SOURCE_NAMES
 from palaver.client import RequestRefused, connect

@@ -11,9 +11,9 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from harness.node import RunningNode, running_node
-from harness.suites import for_release
-from harness.waiting import poll_until
+from harness.processes.node import RunningNode, running_node
+from harness.suite.suites import for_release
+from harness.suite.waiting import poll_until
 from palaver.bench.load_test import LoadTestRun, RunMeasurement
 from palaver.bench.plan_builder import build_plan
 from palaver.bench.plot import latency_plot

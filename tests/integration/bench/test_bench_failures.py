@@ -17,9 +17,9 @@ from typing import Any
 
 import pytest
 
-from harness.node import RunningNode, running_node
-from harness.process import serving_process
-from harness.waiting import wait_until
+from harness.processes.node import RunningNode, running_node
+from harness.processes.process import serving_process
+from harness.suite.waiting import wait_until
 from palaver.bench import benchmark as benchmark_module
 from palaver.bench import target as target_module
 from palaver.bench.benchmark import Benchmark

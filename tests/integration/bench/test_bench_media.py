@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from harness.node import RunningNode, running_node
+from harness.processes.node import RunningNode, running_node
 from palaver.bench.benchmark import Benchmark
 from palaver.bench.results import LoadTestResults
 from palaver.bench.scenario import load_preset, with_options

@@ -20,10 +20,10 @@ from benches.servers.deployments import Machine, physical_cores
 from benches.servers.load_curve import LoadPoint
 from benches.servers.machine_figures import CENTRIFUGO_1, NODE, Results, find_doubts
 from benches.servers.rival_servers import Side, build_clients
-from harness.go import GO, QUICK_BUILD
-from harness.host_network import needs_hosts
-from harness.readme import WITHOUT_BUILDS, commands, terminal
-from harness.suites import for_release
+from harness.networks.host_network import needs_hosts
+from harness.programs.go import GO, QUICK_BUILD
+from harness.programs.readme import WITHOUT_BUILDS, commands, terminal
+from harness.suite.suites import for_release
 from palaver.core import BroadcastReceived
 
 ROOT = Path(__file__).parents[3]

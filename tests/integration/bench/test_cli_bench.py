@@ -15,12 +15,12 @@ from typing import Any
 import pytest
 import trustme
 
-from harness.command import run, start_palaver
-from harness.node import RunningNode, running_node
-from harness.process import serving_process
-from harness.settings import KEY_ID, SECRET
-from harness.tls import certificate
-from harness.waiting import wait_until
+from harness.processes.command import run, start_palaver
+from harness.processes.node import RunningNode, running_node
+from harness.processes.process import serving_process
+from harness.processes.settings import KEY_ID, SECRET
+from harness.services.tls import certificate
+from harness.suite.waiting import wait_until
 from palaver.bench.server_process import select_node
 from palaver.client import Client
 

@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 import trustme
 
-from harness.command import run
-from harness.tls import certificate
+from harness.processes.command import run
+from harness.services.tls import certificate
 
 pytestmark = pytest.mark.untimed
 

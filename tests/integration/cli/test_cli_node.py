@@ -17,10 +17,10 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from harness.command import clean_environ
-from harness.process import DEBUG_BUILD, dev_node
-from harness.waiting import TIMEOUT_SECONDS
-from harness.whip import ENCODER, PLAYER, ask
+from harness.processes.command import clean_environ
+from harness.processes.process import DEBUG_BUILD, dev_node
+from harness.rtc.whip import ENCODER, PLAYER, ask
+from harness.suite.waiting import TIMEOUT_SECONDS
 from unit.gateway.raw_websocket import knock, request
 
 pytestmark = pytest.mark.real_start

@@ -16,9 +16,9 @@ from typing import Any
 import pytest
 import trustme
 
-from harness.process import NodeProcess, serving_process, write_settings
-from harness.tls import certificate, trusting
-from harness.waiting import TIMEOUT_SECONDS, poll_until
+from harness.processes.process import NodeProcess, serving_process, write_settings
+from harness.services.tls import certificate, trusting
+from harness.suite.waiting import TIMEOUT_SECONDS, poll_until
 from palaver.auth.tokens import mint
 from unit.gateway.raw_websocket import knock, request
 

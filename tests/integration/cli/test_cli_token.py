@@ -11,8 +11,8 @@ from pathlib import Path
 import jwt
 import pytest
 
-from harness.command import clean_environ, run
-from harness.process import TOLERATES_STALLS, NodeProcess
+from harness.processes.command import clean_environ, run
+from harness.processes.process import TOLERATES_STALLS, NodeProcess
 from palaver.cli.local_node import NodeError
 from palaver.cli.participant import development_token
 from palaver.cli.token import signing_settings

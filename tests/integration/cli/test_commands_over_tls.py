@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 import trustme
 
-from harness.command import palaver
-from harness.operator import ADMIN_TOKEN
-from harness.process import NodeProcess, serving_process, write_settings
+from harness.clients.operator import ADMIN_TOKEN
+from harness.processes.command import palaver
+from harness.processes.process import NodeProcess, serving_process, write_settings
 
 
 def settings(file: Path, issued: trustme.LeafCert) -> str:

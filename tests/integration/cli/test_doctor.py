@@ -15,10 +15,10 @@ from datetime import UTC, datetime, timedelta
 import pytest
 import trustme
 
-from harness.coturn import coturn, needs_coturn
-from harness.doctor import DoctorResult, DoctorSetup, doctor, doctor_process
-from harness.nats import nats_server, needs_nats
-from harness.settings import KEY_ID
+from harness.inputs.doctor import DoctorResult, DoctorSetup, doctor, doctor_process
+from harness.processes.settings import KEY_ID
+from harness.services.coturn import coturn, needs_coturn
+from harness.services.nats import nats_server, needs_nats
 from palaver.cluster import Authority
 from palaver.core import KeyManager
 from palaver.gossip.identity import Credentials, IdentityStore

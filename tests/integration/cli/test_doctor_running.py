@@ -14,12 +14,12 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 import pytest
 import trustme
 
-from harness.doctor import DoctorSetup, doctor
-from harness.nats import needs_nats
-from harness.operator import ADMIN_TOKEN
-from harness.process import serving_process
-from harness.suites import for_release
-from harness.waiting import TIMEOUT_SECONDS, poll_until
+from harness.clients.operator import ADMIN_TOKEN
+from harness.inputs.doctor import DoctorSetup, doctor
+from harness.processes.process import serving_process
+from harness.services.nats import needs_nats
+from harness.suite.suites import for_release
+from harness.suite.waiting import TIMEOUT_SECONDS, poll_until
 from palaver.cluster import Authority
 from palaver.doctor.gateway_url import check_handshake_status
 

@@ -7,9 +7,9 @@ import subprocess
 import sys
 from pathlib import Path
 
-from harness.command import clean_environ
-from harness.manual import code_blocks
-from harness.process import NodeProcess
+from harness.processes.command import clean_environ
+from harness.processes.process import NodeProcess
+from harness.programs.manual import code_blocks
 
 
 def test_documented_installation_steps_pass_the_doctor_checks(tmp_path: Path) -> None:

@@ -13,16 +13,16 @@ import av
 import pytest
 from livekit import api
 
-from harness.barrier import catch_up
-from harness.counters import assert_metrics
-from harness.encoder import encoder, write_certificate
-from harness.first_run import DevNode, FreshClone
+from harness.clients.barrier import catch_up
 from harness.livekit.client import python_client
-from harness.media import LOOPBACK, Sink
-from harness.node import running_node
-from harness.suites import for_release
-from harness.waiting import TIMEOUT_SECONDS, wait_until
-from harness.whip import OBS, PLAYER, WHIP_ENABLED, Reply, ask, endpoint_url, player
+from harness.processes.counters import assert_metrics
+from harness.processes.node import running_node
+from harness.releases.first_run import DevNode, FreshClone
+from harness.rtc.encoder import encoder, write_certificate
+from harness.rtc.media import LOOPBACK, Sink
+from harness.rtc.whip import OBS, PLAYER, WHIP_ENABLED, Reply, ask, endpoint_url, player
+from harness.suite.suites import for_release
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import Client, connect
 from palaver.rtc.patterns import TestPicture, TestTone
 

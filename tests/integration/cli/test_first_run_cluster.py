@@ -10,12 +10,12 @@ from pathlib import Path
 
 import pytest
 
-from harness.command import clean_environ
-from harness.first_run import FreshClone
-from harness.operator import ask
-from harness.ports import free_port
-from harness.process import TOLERATES_STALLS, NodeProcess, dev_command, write_settings
-from harness.suites import for_release
+from harness.clients.operator import ask
+from harness.networks.ports import free_port
+from harness.processes.command import clean_environ
+from harness.processes.process import TOLERATES_STALLS, NodeProcess, dev_command, write_settings
+from harness.releases.first_run import FreshClone
+from harness.suite.suites import for_release
 from palaver.cli.native_build import ENGINE
 from palaver.core import _native
 

@@ -10,8 +10,8 @@ import trustme
 from aiohttp import web
 from aiohttp.test_utils import TestServer
 
-from harness.node import running_node
-from harness.tls import certificate, trusting
+from harness.processes.node import running_node
+from harness.services.tls import certificate, trusting
 from palaver.cli.invite import find_meeting_page
 from palaver.cli.local_node import LocalNodeClient
 from palaver.doctor import meeting_page

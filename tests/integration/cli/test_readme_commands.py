@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from harness.media import LOOPBACK
-from harness.process import NodeProcess, dev_command
-from harness.readme import WITHOUT_BUILDS, commands, terminal
-from harness.video_measurements import send_video
-from harness.waiting import wait_until
+from harness.processes.process import NodeProcess, dev_command
+from harness.programs.readme import WITHOUT_BUILDS, commands, terminal
+from harness.rtc.media import LOOPBACK
+from harness.rtc.video_measurements import send_video
+from harness.suite.waiting import wait_until
 from palaver.client import connect
 
 pytestmark = [pytest.mark.quick, pytest.mark.real_start]

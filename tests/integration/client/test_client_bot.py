@@ -13,11 +13,11 @@ from typing import Any
 import av
 import pytest
 
-from harness.command import run, start_palaver
-from harness.media import LOOPBACK, Reports, no_tasks_left
-from harness.node import RunningNode, running_node
-from harness.unreachable_addresses import UNUSED_ADDRESS
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.networks.unreachable_addresses import UNUSED_ADDRESS
+from harness.processes.command import run, start_palaver
+from harness.processes.node import RunningNode, running_node
+from harness.rtc.media import LOOPBACK, Reports, no_tasks_left
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import RequestRefused, connect
 from palaver.client.bot import Bot, UnplayableMedia, file_tracks
 from palaver.client.recording import Recording, RecordingError

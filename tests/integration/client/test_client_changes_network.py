@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from harness.host_network import needs_hosts
-from harness.moving_client import ROBOT, VIEWER, Move, call_over_node, peer_to_peer_call
-from harness.video_measurements import without_ice_timeout
+from harness.clients.moving_client import ROBOT, VIEWER, Move, call_over_node, peer_to_peer_call
+from harness.networks.host_network import needs_hosts
+from harness.rtc.video_measurements import without_ice_timeout
 from palaver.client import Client, Event
 from palaver.client.media import MediaController
 

@@ -10,11 +10,11 @@ import pytest
 from aiortc import MediaStreamTrack
 from av import Packet
 
-from harness import shaped_link
-from harness.barrier import catch_up
-from harness.host_network import HostNetwork, needs_hosts
-from harness.process import serving_process
-from harness.waiting import wait_until
+from harness.clients.barrier import catch_up
+from harness.networks import shaped_link
+from harness.networks.host_network import HostNetwork, needs_hosts
+from harness.processes.process import serving_process
+from harness.suite.waiting import wait_until
 from palaver.client import connect
 
 pytestmark = [

@@ -15,13 +15,13 @@ from urllib.parse import urlsplit
 import pytest
 from aiohttp import ClientSession
 
-from harness.cluster import ClusterNode, process_cluster
-from harness.documented_client import DocumentedClient
-from harness.host_cluster import host_cluster
-from harness.host_network import needs_hosts
-from harness.nats import also_over_nats_for_release
-from harness.npm import node_command
-from harness.waiting import poll_until, wait_until
+from harness.clients.documented_client import DocumentedClient
+from harness.networks.host_cluster import host_cluster
+from harness.networks.host_network import needs_hosts
+from harness.processes.cluster import ClusterNode, process_cluster
+from harness.programs.npm import node_command
+from harness.services.nats import also_over_nats_for_release
+from harness.suite.waiting import poll_until, wait_until
 from palaver.client import connect
 
 pytestmark = pytest.mark.default_timeouts
@@ -89,7 +89,7 @@ ROOM = "garden"
 TEMPO_SECONDS = 0.2
 """From one number of a person to the next."""
 STILL_SECONDS = 5.0
-JS_TALKER = Path(__file__).parents[2] / "harness/js_talker.mjs"
+JS_TALKER = Path(__file__).parents[2] / "harness/clients/js_talker.mjs"
 
 
 class Evening:

@@ -12,10 +12,10 @@ from pathlib import Path
 import pytest
 from aiortc import MediaStreamTrack
 
-from harness.manual import GATEWAY, code_blocks, run_example, wait_for_line
-from harness.media import LOOPBACK
-from harness.node import RunningNode, running_node
-from harness.waiting import wait_until
+from harness.processes.node import RunningNode, running_node
+from harness.programs.manual import GATEWAY, code_blocks, run_example, wait_for_line
+from harness.rtc.media import LOOPBACK
+from harness.suite.waiting import wait_until
 from palaver.client import Client, TestTone, connect
 
 pytestmark = pytest.mark.quick

@@ -11,10 +11,10 @@ from aioice import ice
 from aiortc.mediastreams import MediaStreamError
 from av import VideoFrame
 
-from harness.barrier import catch_up
-from harness.media import LOOPBACK, Sink
-from harness.media_room import room_with_clients, subscribe_and_wait
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.clients.barrier import catch_up
+from harness.rtc.media import LOOPBACK, Sink
+from harness.rtc.media_room import room_with_clients, subscribe_and_wait
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import Event, MediaEnded, RequestRefused, RequestTimeout, connect
 from palaver.rtc import workarounds
 from palaver.rtc.patterns import TestPicture, TestTone, read_number

@@ -10,16 +10,16 @@ import pytest
 from aiortc.rtcdtlstransport import State
 from msgspec.structs import replace
 
-from harness.barrier import catch_up
-from harness.media import LOOPBACK, Sink
-from harness.media_room import (
+from harness.clients.barrier import catch_up
+from harness.processes.node import running_node
+from harness.rtc.media import LOOPBACK, Sink
+from harness.rtc.media_room import (
     break_connection,
     room_with_clients,
     server_connection,
     subscribe_and_wait,
 )
-from harness.node import running_node
-from harness.waiting import wait_until
+from harness.suite.waiting import wait_until
 from palaver.client import Client, RequestTimeout, connect
 from palaver.rtc.patterns import TestPicture, TestTone
 

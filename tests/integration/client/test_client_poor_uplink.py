@@ -13,11 +13,11 @@ from typing import Any
 import av
 import pytest
 
-from harness import shaped_link
-from harness.barrier import catch_up
-from harness.host_network import HostNetwork, needs_hosts
-from harness.process import KEY_ID, SECRET, serving_process
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.clients.barrier import catch_up
+from harness.networks import shaped_link
+from harness.networks.host_network import HostNetwork, needs_hosts
+from harness.processes.process import KEY_ID, SECRET, serving_process
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import Client, connect
 from palaver.recording import stream_recorder
 from palaver.recording.room_recorder import RoomRecorder

@@ -1,6 +1,7 @@
 """One table of scenarios that the Python client and the JavaScript client must both pass against a real node.
 
-The steps are the methods of `harness.client_scenarios.Scene`. `SCENARIO=text pytest …` runs the rows whose name has that text.
+The steps are the methods of `harness.clients.client_scenarios.Scene`.
+`SCENARIO=text pytest …` runs the rows whose name has that text.
 """
 
 from __future__ import annotations
@@ -12,10 +13,10 @@ from unittest.mock import Mock
 
 import pytest
 
-from harness.client_scenarios import Scenario, Scene, Step, run_scenarios
-from harness.npm import needs_websocket
-from harness.suites import for_release
-from harness.waiting import wait_until
+from harness.clients.client_scenarios import Scenario, Scene, Step, run_scenarios
+from harness.programs.npm import needs_websocket
+from harness.suite.suites import for_release
+from harness.suite.waiting import wait_until
 
 RESUMES = ("expect", "resumed")
 REJOINS = ("expect", "rejoined")

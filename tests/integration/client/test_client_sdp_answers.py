@@ -8,9 +8,9 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from harness.media import LOOPBACK, no_tasks_left
-from harness.node import running_node
-from harness.offers import TRANSPORT, data_channel, media, offer, section_summaries
+from harness.inputs.offers import TRANSPORT, data_channel, media, offer, section_summaries
+from harness.processes.node import running_node
+from harness.rtc.media import LOOPBACK, no_tasks_left
 from palaver.client import connect
 from palaver.client.peer_call import PeerCall
 from palaver.rtc.patterns import TestPicture, TestTone

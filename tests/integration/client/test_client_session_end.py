@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from harness.node import RunningNode, running_node
-from harness.waiting import wait_until
+from harness.processes.node import RunningNode, running_node
+from harness.suite.waiting import wait_until
 from palaver.client import Client, ConnectionLost, Event, RequestRefused, connect
 
 NO_MEDIA = {"embedded": False}

@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 
-from harness.manual import code_blocks, run_example, wait_for_line
-from harness.node import running_node
-from harness.npm import (
+from harness.processes.node import running_node
+from harness.programs.manual import code_blocks, run_example, wait_for_line
+from harness.programs.npm import (
     CLIENT,
     compiler,
     installed,
@@ -24,7 +24,7 @@ from harness.npm import (
     repository,
     run,
 )
-from harness.suites import for_release
+from harness.suite.suites import for_release
 from palaver.client import connect
 
 pytestmark = pytest.mark.untimed
@@ -130,7 +130,7 @@ def test_react_components_and_custom_elements_type_check_in_a_tsx_application(pr
     for name in ("@types", "csstype"):
         (packages / name).symlink_to(installed(name))
     (tmp_path / "dom.d.ts").write_text('declare module "react-dom/client" { export const createRoot: any; }')
-    shutil.copy(ROOT / "tests/harness/react.tsx", tmp_path)
+    shutil.copy(ROOT / "tests/harness/browsers/react.tsx", tmp_path)
     options = ["--strict", "--jsx", "react-jsx", "--module", "esnext", "--moduleResolution", "bundler"]
     run(compiler(), *options, "react.tsx", "dom.d.ts", cwd=tmp_path)
 

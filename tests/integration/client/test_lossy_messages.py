@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from harness.barrier import catch_up
-from harness.media_room import room_with_clients
-from harness.waiting import wait_until
+from harness.clients.barrier import catch_up
+from harness.rtc.media_room import room_with_clients
+from harness.suite.waiting import wait_until
 from palaver.client import Client, Event, RequestRefused
 from palaver.rtc.patterns import TestTone
 

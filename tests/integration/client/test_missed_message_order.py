@@ -9,10 +9,10 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from harness.client_scenarios import Server
-from harness.earlier_release import RELEASE_0_7, earlier_python, missing_history
-from harness.process import serving_process
-from harness.waiting import wait_until
+from harness.clients.client_scenarios import Server
+from harness.processes.process import serving_process
+from harness.releases.earlier_release import RELEASE_0_7, earlier_python, missing_history
+from harness.suite.waiting import wait_until
 from palaver.client import Event, connect
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1_800)]  # a test may have to build the earlier release

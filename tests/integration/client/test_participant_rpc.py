@@ -13,12 +13,12 @@ from typing import Any
 
 import pytest
 
-from harness.cluster import ClusterNode, process_cluster
-from harness.npm import needs_websocket, node_command
-from harness.waiting import TIMEOUT_SECONDS
+from harness.processes.cluster import ClusterNode, process_cluster
+from harness.programs.npm import needs_websocket, node_command
+from harness.suite.waiting import TIMEOUT_SECONDS
 from palaver.client import Client, Peer, PeerRefused, RequestTimeout, connect
 
-ROBOT = Path(__file__).parents[2] / "harness/js_robot.mjs"
+ROBOT = Path(__file__).parents[2] / "harness/clients/js_robot.mjs"
 
 
 class Robot:

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from harness.waiting import is_readable, poll_until
+from harness.suite.waiting import is_readable, poll_until
 from palaver.core import ClusterDriver, KeyManager, Suspected, ViewChanged
 
 BLOCKED = 10

@@ -9,12 +9,12 @@ from typing import Any
 
 import pytest
 
-from harness.event_reader import event_stream
-from harness.formation import wait_until_formed
-from harness.node import RunningNode, running_node
-from harness.operator import ADMIN_TOKEN
-from harness.raw_client import RawClient, connected_client, joined_client
-from harness.waiting import wait_until
+from harness.clients.event_reader import event_stream
+from harness.clients.operator import ADMIN_TOKEN
+from harness.clients.raw_client import RawClient, connected_client, joined_client
+from harness.processes.formation import wait_until_formed
+from harness.processes.node import RunningNode, running_node
+from harness.suite.waiting import wait_until
 
 NAMES = ("a", "b", "c")
 

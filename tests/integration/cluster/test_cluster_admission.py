@@ -9,10 +9,10 @@ from typing import Any
 
 import pytest
 
-from harness.cluster import ClusterNode, ProcessCluster, process_cluster
-from harness.command import palaver, palaver_in_process
-from harness.operator import ADMIN_TOKEN, ask
-from harness.waiting import poll_until
+from harness.clients.operator import ADMIN_TOKEN, ask
+from harness.processes.cluster import ClusterNode, ProcessCluster, process_cluster
+from harness.processes.command import palaver, palaver_in_process
+from harness.suite.waiting import poll_until
 
 pytestmark = pytest.mark.timeout(300)
 Pair = tuple[ClusterNode, ClusterNode]

@@ -18,14 +18,14 @@ from typing import Any
 
 import pytest
 
-from harness.cluster import ClusterNode, kill_together, process_cluster
-from harness.command import clean_environ, palaver
-from harness.operator import ADMIN_TOKEN
-from harness.process import dev_node
-from harness.raw_client import joined_client
-from harness.suites import for_release
-from harness.unreachable_addresses import UNUSED_ADDRESS
-from harness.waiting import TIMEOUT_SECONDS, poll_until
+from harness.clients.operator import ADMIN_TOKEN
+from harness.clients.raw_client import joined_client
+from harness.networks.unreachable_addresses import UNUSED_ADDRESS
+from harness.processes.cluster import ClusterNode, kill_together, process_cluster
+from harness.processes.command import clean_environ, palaver
+from harness.processes.process import dev_node
+from harness.suite.suites import for_release
+from harness.suite.waiting import TIMEOUT_SECONDS, poll_until
 from palaver.server import AsyncAdmin, PartialListWarning
 
 pytestmark = pytest.mark.timeout(300)

@@ -12,16 +12,16 @@ from collections.abc import Iterator
 
 import pytest
 
-from harness.cluster import alive_members
-from harness.host_cluster import HostCluster, HostNode, host_cluster
-from harness.host_network import needs_hosts
-from harness.membership_log import (
+from harness.networks.host_cluster import HostCluster, HostNode, host_cluster
+from harness.networks.host_network import needs_hosts
+from harness.processes.cluster import alive_members
+from harness.processes.membership_log import (
     AGREEMENT_TIMEOUT_SECONDS,
     MembershipLog,
     assert_no_false_failures,
     wait_until_observed,
 )
-from harness.waiting import poll_until
+from harness.suite.waiting import poll_until
 
 HOSTS = int(os.environ.get("HOSTS", "20"))
 FAILED = DEAF, HARD_OF_HEARING = 4, 5

@@ -12,9 +12,9 @@ from pathlib import Path
 import pytest
 import uvloop
 
-from harness.links import LinkContractTests, RecordingListener, linked_pair
-from harness.process_talker import SenderScript
-from harness.waiting import wait_until
+from harness.networks.links import LinkContractTests, RecordingListener, linked_pair
+from harness.networks.process_talker import SenderScript
+from harness.suite.waiting import wait_until
 from palaver.cluster import ClusterMember
 from palaver.core import CoreError, KeyManager
 from palaver.links import liveness

@@ -12,14 +12,14 @@ from pathlib import Path
 
 import pytest
 
-from harness.cluster import ClusterNode, ProcessCluster, alive_members, process_cluster
-from harness.command import palaver
-from harness.counters import assert_metrics
-from harness.membership_log import MembershipLog, assert_no_false_failures, wait_until_observed
-from harness.operator import ADMIN_TOKEN, ask, metrics
-from harness.ports import free_port
-from harness.process import serving_process
-from harness.waiting import poll_until
+from harness.clients.operator import ADMIN_TOKEN, ask, metrics
+from harness.networks.ports import free_port
+from harness.processes.cluster import ClusterNode, ProcessCluster, alive_members, process_cluster
+from harness.processes.command import palaver
+from harness.processes.counters import assert_metrics
+from harness.processes.membership_log import MembershipLog, assert_no_false_failures, wait_until_observed
+from harness.processes.process import serving_process
+from harness.suite.waiting import poll_until
 from palaver.client import RequestRefused, connect
 
 pytestmark = pytest.mark.timeout(300)

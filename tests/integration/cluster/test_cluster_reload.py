@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from harness.cluster import ClusterNode, ProcessCluster, alive_members, process_cluster
-from harness.command import palaver_in_process
-from harness.process import write_settings
-from harness.waiting import poll_until
+from harness.processes.cluster import ClusterNode, ProcessCluster, alive_members, process_cluster
+from harness.processes.command import palaver_in_process
+from harness.processes.process import write_settings
+from harness.suite.waiting import poll_until
 
 pytestmark = pytest.mark.timeout(300)
 

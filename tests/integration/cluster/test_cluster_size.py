@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from harness.formation import wait_until_formed
-from harness.node import running_node
-from harness.settings import node_settings
-from harness.waiting import wait_until
+from harness.processes.formation import wait_until_formed
+from harness.processes.node import running_node
+from harness.processes.settings import node_settings
+from harness.suite.waiting import wait_until
 from integration.cluster.test_joining import parts
 from palaver.node import cluster_size
 from palaver.node.cluster_size import ClusterSize

@@ -10,15 +10,15 @@ from pathlib import Path
 
 import pytest
 
-from harness.cluster import ClusterNode, ProcessCluster, process_cluster
-from harness.command import palaver
-from harness.formation import poll_until_formed
-from harness.live_files import copy_live_folder
-from harness.nats import nats_server, needs_nats
-from harness.operator import ask, metrics
-from harness.ports import free_port
-from harness.process import serving_process
-from harness.waiting import poll_until
+from harness.clients.operator import ask, metrics
+from harness.networks.ports import free_port
+from harness.processes.cluster import ClusterNode, ProcessCluster, process_cluster
+from harness.processes.command import palaver
+from harness.processes.formation import poll_until_formed
+from harness.processes.live_files import copy_live_folder
+from harness.processes.process import serving_process
+from harness.services.nats import nats_server, needs_nats
+from harness.suite.waiting import poll_until
 from palaver.node.gossip_membership import ADDRESSES_FILE
 
 pytestmark = pytest.mark.timeout(300)

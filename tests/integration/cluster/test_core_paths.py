@@ -10,8 +10,8 @@ from typing import TypeVar
 
 import pytest
 
-from harness.host_network import HostNetwork, needs_hosts
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.networks.host_network import HostNetwork, needs_hosts
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.core import AsyncCluster, BroadcastReceived, BroadcastsLost, DeliveryStalled, Event, MessageReceived
 
 T = TypeVar("T")

@@ -23,9 +23,9 @@ from pathlib import Path
 import aiohttp
 import pytest
 
-from harness.manual import code_blocks
-from harness.suites import for_release
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.programs.manual import code_blocks
+from harness.suite.suites import for_release
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.core import AsyncCluster
 
 SECTIONS = {

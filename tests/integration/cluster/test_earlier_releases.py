@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 
-from harness.node import running_node
-from harness.operator import ADMIN_TOKEN
-from harness.raw_client import joined_client
+from harness.clients.operator import ADMIN_TOKEN
+from harness.clients.raw_client import joined_client
+from harness.processes.node import running_node
 from palaver.cli.local_node import NO_CLUSTER, OLDER_RELEASE, LocalNodeClient, NodeError
 from palaver.cluster import ClusterMember
 from palaver.core import ClusterDriver

@@ -12,11 +12,11 @@ from pathlib import Path
 
 import pytest
 
-from harness.formation import poll_until_formed
-from harness.host_network import HostNetwork, needs_hosts
-from harness.operator import ask
-from harness.process import NodeProcess, serving_process
-from harness.waiting import poll_until
+from harness.clients.operator import ask
+from harness.networks.host_network import HostNetwork, needs_hosts
+from harness.processes.formation import poll_until_formed
+from harness.processes.process import NodeProcess, serving_process
+from harness.suite.waiting import poll_until
 
 pytestmark = [needs_hosts(), pytest.mark.release, pytest.mark.timeout(300)]
 USE_OWN_DNS = """

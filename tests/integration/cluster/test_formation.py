@@ -6,15 +6,15 @@ from pathlib import Path
 
 import pytest
 
-from harness.barrier import catch_up
-from harness.cluster import kill_together, process_cluster
-from harness.command import run
-from harness.counters import assert_metrics
-from harness.formation import FORMED
-from harness.nats import needs_nats
-from harness.operator import ADMIN_TOKEN
-from harness.raw_client import connected_client
-from harness.waiting import poll_until
+from harness.clients.barrier import catch_up
+from harness.clients.operator import ADMIN_TOKEN
+from harness.clients.raw_client import connected_client
+from harness.processes.cluster import kill_together, process_cluster
+from harness.processes.command import run
+from harness.processes.counters import assert_metrics
+from harness.processes.formation import FORMED
+from harness.services.nats import needs_nats
+from harness.suite.waiting import poll_until
 
 
 @pytest.mark.parametrize(

@@ -11,19 +11,19 @@ from typing import Any
 
 import pytest
 
-from harness.cluster import alive_members, kill_together, process_cluster
-from harness.command import palaver_in_process
-from harness.entrances import CLIENTS, PARTICIPANT, exchange, frame, http_request, is_admitted, raw_connection
-from harness.formation import poll_until_formed, wait_until_formed
-from harness.mounted import site, web_server
-from harness.nats import nats_server, needs_nats
-from harness.node import RunningNode, running_node
-from harness.operator import ADMIN_TOKEN, ask, parse_metrics
-from harness.ports import free_port
-from harness.process import serving_process
-from harness.settings import node_settings
-from harness.suites import for_release
-from harness.waiting import poll_until, wait_until
+from harness.apps.mounted import site, web_server
+from harness.clients.entrances import CLIENTS, PARTICIPANT, exchange, frame, http_request, is_admitted, raw_connection
+from harness.clients.operator import ADMIN_TOKEN, ask, parse_metrics
+from harness.networks.ports import free_port
+from harness.processes.cluster import alive_members, kill_together, process_cluster
+from harness.processes.command import palaver_in_process
+from harness.processes.formation import poll_until_formed, wait_until_formed
+from harness.processes.node import RunningNode, running_node
+from harness.processes.process import serving_process
+from harness.processes.settings import node_settings
+from harness.services.nats import nats_server, needs_nats
+from harness.suite.suites import for_release
+from harness.suite.waiting import poll_until, wait_until
 from palaver.app import App
 from palaver.node import SignalingNode
 

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from harness.links import RecordingListener
-from harness.nats import NatsServer, nats_server, needs_nats
-from harness.waiting import wait_until
+from harness.networks.links import RecordingListener
+from harness.services.nats import NatsServer, nats_server, needs_nats
+from harness.suite.waiting import wait_until
 from palaver.cluster import Authority, NoticeError
 from palaver.core import KeyManager, sign_ban
 from palaver.links.nats.discovery import NatsDiscovery

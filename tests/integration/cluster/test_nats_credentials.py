@@ -15,10 +15,10 @@ import pytest
 import trustme
 import uvloop
 
-from harness.links import RecordingListener
-from harness.nats import nats_server, needs_nats
-from harness.tls import certificate
-from harness.waiting import wait_until
+from harness.networks.links import RecordingListener
+from harness.services.nats import nats_server, needs_nats
+from harness.services.tls import certificate
+from harness.suite.waiting import wait_until
 from palaver.links.nats.member import NatsMembership
 from palaver.settings.groups import ClusterSettings
 

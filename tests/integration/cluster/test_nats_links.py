@@ -10,10 +10,10 @@ import nats
 import pytest
 from nats.aio.msg import Msg
 
-from harness.links import LinkContractTests, RecordingListener, linked_pair
-from harness.nats import NatsServer, nats_server, needs_nats
-from harness.process_talker import SenderScript
-from harness.waiting import wait_until
+from harness.networks.links import LinkContractTests, RecordingListener, linked_pair
+from harness.networks.process_talker import SenderScript
+from harness.services.nats import NatsServer, nats_server, needs_nats
+from harness.suite.waiting import wait_until
 from palaver.gossip.identity import IdentityStore
 from palaver.links.nats.member import NatsMembership
 from palaver.settings.groups import ClusterSettings

@@ -10,15 +10,15 @@ from typing import Any
 
 import pytest
 
-from harness.barrier import catch_up
-from harness.counters import assert_metrics
-from harness.formation import poll_until_formed, wait_until_formed
-from harness.nats import NatsServer, nats_server, needs_nats
-from harness.node import RunningNode, running_node
-from harness.operator import ADMIN_TOKEN
-from harness.process import NodeProcess, serving_process
-from harness.raw_client import RawClient, joined_client
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.clients.barrier import catch_up
+from harness.clients.operator import ADMIN_TOKEN
+from harness.clients.raw_client import RawClient, joined_client
+from harness.processes.counters import assert_metrics
+from harness.processes.formation import poll_until_formed, wait_until_formed
+from harness.processes.node import RunningNode, running_node
+from harness.processes.process import NodeProcess, serving_process
+from harness.services.nats import NatsServer, nats_server, needs_nats
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import connect
 from palaver.cluster import IdentityStore
 

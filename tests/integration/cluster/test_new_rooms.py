@@ -7,12 +7,12 @@ from collections.abc import Callable
 from itertools import count
 from pathlib import Path
 
-from harness.cluster import process_cluster
-from harness.nats import nats_server, needs_nats
-from harness.operator import metrics
-from harness.process import serving_process
-from harness.raw_client import connected_client
-from harness.waiting import wait_until
+from harness.clients.operator import metrics
+from harness.clients.raw_client import connected_client
+from harness.processes.cluster import process_cluster
+from harness.processes.process import serving_process
+from harness.services.nats import nats_server, needs_nats
+from harness.suite.waiting import wait_until
 from integration.cluster.test_nats_nodes import two_nodes
 
 JOIN_PAUSE_SECONDS = 0.05

@@ -10,12 +10,12 @@ from pathlib import Path
 
 import pytest
 
-from harness.chart import needs_go
-from harness.host_network import needs_hosts
-from harness.nats import needs_nats
-from harness.operations import Operations, operate
-from harness.stateful_set import Layout, StatefulSet
-from harness.waiting import wait_until
+from harness.deployment.chart import needs_go
+from harness.deployment.stateful_set import Layout, StatefulSet
+from harness.histories.operations import Operations, operate
+from harness.networks.host_network import needs_hosts
+from harness.services.nats import needs_nats
+from harness.suite.waiting import wait_until
 
 pytestmark = [
     needs_hosts(),

@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from harness.chart import needs_go
-from harness.host_network import needs_hosts
-from harness.nats import needs_nats
-from harness.operations import LAYOUTS, OperationSequence, operate, run_sequence, sequence_of
-from harness.stateful_set import Layout
+from harness.deployment.chart import needs_go
+from harness.deployment.stateful_set import Layout
+from harness.histories.operations import LAYOUTS, OperationSequence, operate, run_sequence, sequence_of
+from harness.networks.host_network import needs_hosts
+from harness.services.nats import needs_nats
 
 pytestmark = [needs_hosts(), needs_go, pytest.mark.default_timeouts, pytest.mark.timeout(900)]
 

@@ -25,17 +25,17 @@ from urllib.request import urlopen
 import aiohttp
 import pytest
 
-from harness import caller, listener
-from harness.cluster import ClusterNode, ProcessCluster, kill_together, process_cluster
-from harness.command import palaver, run
-from harness.earlier_release import chosen_release, earlier_python, is_refused, missing_history
-from harness.operator import ADMIN_TOKEN
-from harness.ports import free_port
-from harness.process import TOLERATES_STALLS
-from harness.spanning_rooms import wait_for_video
-from harness.suites import for_release
-from harness.video_measurements import joined_client, longest_freeze, send_video, without_ice_timeout
-from harness.waiting import poll_until
+from harness.clients.operator import ADMIN_TOKEN
+from harness.networks.ports import free_port
+from harness.processes.cluster import ClusterNode, ProcessCluster, kill_together, process_cluster
+from harness.processes.command import palaver, run
+from harness.processes.process import TOLERATES_STALLS
+from harness.releases import caller, listener
+from harness.releases.earlier_release import chosen_release, earlier_python, is_refused, missing_history
+from harness.rtc.spanning_rooms import wait_for_video
+from harness.rtc.video_measurements import joined_client, longest_freeze, send_video, without_ice_timeout
+from harness.suite.suites import for_release
+from harness.suite.waiting import poll_until
 from palaver.cli.local_node import OLDER_RELEASE
 from palaver.client import Client, connect
 

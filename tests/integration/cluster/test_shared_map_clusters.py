@@ -10,10 +10,10 @@ from contextlib import ExitStack, closing
 
 import pytest
 
-from harness.earlier_release import LAST_RELEASE, RELEASE_0_6, earlier_python, missing_history
-from harness.host_network import HostNetwork, needs_hosts
-from harness.suites import for_release
-from harness.waiting import TIMEOUT_SECONDS, poll_until
+from harness.networks.host_network import HostNetwork, needs_hosts
+from harness.releases.earlier_release import LAST_RELEASE, RELEASE_0_6, earlier_python, missing_history
+from harness.suite.suites import for_release
+from harness.suite.waiting import TIMEOUT_SECONDS, poll_until
 from palaver.core import BlockingCluster
 
 EARLIER_MEMBER = """

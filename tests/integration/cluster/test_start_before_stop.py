@@ -10,15 +10,15 @@ from pathlib import Path
 import nats
 import pytest
 
-from harness.cluster import ClusterNode, ProcessCluster, process_cluster
-from harness.command import palaver_in_process
-from harness.earlier_release import RELEASE_0_7, earlier_python, missing_history
-from harness.formation import poll_until_formed
-from harness.nats import nats_server, needs_nats
-from harness.operator import ask
-from harness.ports import free_port
-from harness.process import TOLERATES_STALLS, NodeProcess, serving_process
-from harness.waiting import poll_until
+from harness.clients.operator import ask
+from harness.networks.ports import free_port
+from harness.processes.cluster import ClusterNode, ProcessCluster, process_cluster
+from harness.processes.command import palaver_in_process
+from harness.processes.formation import poll_until_formed
+from harness.processes.process import TOLERATES_STALLS, NodeProcess, serving_process
+from harness.releases.earlier_release import RELEASE_0_7, earlier_python, missing_history
+from harness.services.nats import nats_server, needs_nats
+from harness.suite.waiting import poll_until
 from integration.cluster.test_copied_disks import DISPLACED, advice_of, copy_disk, readiness
 from palaver.client import connect
 from palaver.gossip.authority import Authority

@@ -18,17 +18,17 @@ import pytest
 import trustme
 from aiohttp import web
 
-from harness.doctor import VALID_SETTINGS, doctor
-from harness.host_network import HostNetwork, needs_hosts
-from harness.node import running_node
-from harness.operator import ask, metrics
-from harness.pebble import DOMAIN, FINALIZATION, needs_pebble, pebble
-from harness.ports import free_port
-from harness.process import serving_process
-from harness.raw_client import connected_client
-from harness.tinyproxy import OUTSIDE_HOST, needs_tinyproxy, tinyproxy
-from harness.tls import trusting_anybody
-from harness.waiting import TIMEOUT_SECONDS, poll_until, wait_until
+from harness.clients.operator import ask, metrics
+from harness.clients.raw_client import connected_client
+from harness.inputs.doctor import VALID_SETTINGS, doctor
+from harness.networks.host_network import HostNetwork, needs_hosts
+from harness.networks.ports import free_port
+from harness.processes.node import running_node
+from harness.processes.process import serving_process
+from harness.services.pebble import DOMAIN, FINALIZATION, needs_pebble, pebble
+from harness.services.tinyproxy import OUTSIDE_HOST, needs_tinyproxy, tinyproxy
+from harness.services.tls import trusting_anybody
+from harness.suite.waiting import TIMEOUT_SECONDS, poll_until, wait_until
 from palaver.certificates import manager
 from palaver.certificates.schedule import DAY, HOUR
 from palaver.certificates.store import CertificateStore

@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 import yaml
 
-from harness.containers import (
+from harness.deployment.containers import (
     DEPLOY,
     IMAGE_USER,
     Container,
@@ -25,9 +25,9 @@ from harness.containers import (
     poll_until_cluster,
     stop,
 )
-from harness.host_network import needs_hosts
-from harness.settings import SECRET
-from harness.suites import for_release
+from harness.networks.host_network import needs_hosts
+from harness.processes.settings import SECRET
+from harness.suite.suites import for_release
 from palaver.gossip.invitation import read_invitation
 
 SERVICES: dict[str, Any] = yaml.safe_load((DEPLOY / "compose.yaml").read_text())["services"]

@@ -15,10 +15,10 @@ from pathlib import Path
 import pytest
 import trustme
 
-from harness.command import clean_environ
-from harness.settings import KEY_ID, SECRET
-from harness.suites import for_release
-from harness.waiting import TIMEOUT_SECONDS, poll_until
+from harness.processes.command import clean_environ
+from harness.processes.settings import KEY_ID, SECRET
+from harness.suite.suites import for_release
+from harness.suite.waiting import TIMEOUT_SECONDS, poll_until
 
 ROOT = Path(__file__).parents[3]
 TEXT = re.sub(r"\\\n\s*", " ", (ROOT / "deploy/Containerfile").read_text())

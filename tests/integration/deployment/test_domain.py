@@ -13,13 +13,13 @@ from pathlib import Path
 import pytest
 import trustme
 
-from harness.cluster import process_cluster
-from harness.command import clean_environ, palaver
-from harness.pebble import DOMAIN
-from harness.process import TOLERATES_STALLS, NodeProcess
-from harness.settings import SECRET
-from harness.tls import certificate, trusting
-from harness.waiting import wait_until
+from harness.processes.cluster import process_cluster
+from harness.processes.command import clean_environ, palaver
+from harness.processes.process import TOLERATES_STALLS, NodeProcess
+from harness.processes.settings import SECRET
+from harness.services.pebble import DOMAIN
+from harness.services.tls import certificate, trusting
+from harness.suite.waiting import wait_until
 from palaver.cli import local_node
 from palaver.cli.local_node import NodeError, find_base_settings, find_node_directory, store_connection_info
 from palaver.cli.token import signing_settings

@@ -9,11 +9,11 @@ from contextlib import ExitStack
 
 import pytest
 
-from harness.node import running_node
-from harness.operator import ask
-from harness.ports import free_port
-from harness.raw_client import connected_client
-from harness.waiting import TIMEOUT_SECONDS, is_readable, wait_until
+from harness.clients.operator import ask
+from harness.clients.raw_client import connected_client
+from harness.networks.ports import free_port
+from harness.processes.node import running_node
+from harness.suite.waiting import TIMEOUT_SECONDS, is_readable, wait_until
 from palaver.cli.workers import reserve_port
 from palaver.cluster import UdpTransport
 from palaver.core import ClusterDriver, KeyManager

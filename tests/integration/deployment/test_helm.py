@@ -17,7 +17,7 @@ from typing import Any
 import pytest
 import yaml
 
-from harness.chart import (
+from harness.deployment.chart import (
     CHART,
     HELM,
     VERSION,
@@ -28,10 +28,10 @@ from harness.chart import (
     render_with_go,
     render_with_helm,
 )
-from harness.command import clean_environ
-from harness.earlier_release import RELEASE_0_6, ROOT
-from harness.go import GO
-from harness.proxies import SDK_CONNECT_SECONDS
+from harness.processes.command import clean_environ
+from harness.programs.go import GO
+from harness.releases.earlier_release import RELEASE_0_6, ROOT
+from harness.services.proxies import SDK_CONNECT_SECONDS
 from palaver.gossip.credential_keeper import NodeCredentialManager
 from palaver.settings import ClusterSettings, read
 from palaver.settings.groups import MAX_WORKERS

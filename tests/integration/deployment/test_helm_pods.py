@@ -13,11 +13,18 @@ from typing import Any
 
 import pytest
 
-from harness.chart import needs_go
-from harness.containers import Container, Platform, advised_force_leave, container_platform, poll_until_cluster, stop
-from harness.host_network import needs_hosts
-from harness.pod_template import SERVICE, PodTemplate, Spec, variables_of
-from harness.waiting import poll_until
+from harness.deployment.chart import needs_go
+from harness.deployment.containers import (
+    Container,
+    Platform,
+    advised_force_leave,
+    container_platform,
+    poll_until_cluster,
+    stop,
+)
+from harness.deployment.pod_template import SERVICE, PodTemplate, Spec, variables_of
+from harness.networks.host_network import needs_hosts
+from harness.suite.waiting import poll_until
 from palaver.gossip.invitation import read_invitation
 from palaver.settings.workers import auto_workers
 

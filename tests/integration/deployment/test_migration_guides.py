@@ -8,14 +8,14 @@ from pathlib import Path
 import aiohttp
 import pytest
 
+from harness.clients.operator import ADMIN_TOKEN
 from harness.livekit.server_sdks import http_url
-from harness.manual import code_blocks, run_example, wait_for_line
-from harness.node import running_node
-from harness.npm import link_client, needs_websocket
-from harness.operator import ADMIN_TOKEN
-from harness.ports import free_port
-from harness.settings import KEY_ID, SECRET
-from harness.waiting import TIMEOUT_SECONDS
+from harness.networks.ports import free_port
+from harness.processes.node import running_node
+from harness.processes.settings import KEY_ID, SECRET
+from harness.programs.manual import code_blocks, run_example, wait_for_line
+from harness.programs.npm import link_client, needs_websocket
+from harness.suite.waiting import TIMEOUT_SECONDS
 from palaver.client import connect
 
 pytestmark = pytest.mark.quick

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from harness.host_network import HostNetwork
-from harness.one_server import DOMAIN, UNIT, check_operation, needs_one_server, running_server
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.deployment.one_server import DOMAIN, UNIT, check_operation, needs_one_server, running_server
+from harness.networks.host_network import HostNetwork
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.node.address_watcher import REFRESH_SECONDS
 
 pytestmark = [*needs_one_server(), pytest.mark.release]

@@ -20,13 +20,13 @@ from livekit.protocol.agent import RegisterWorkerRequest, ServerMessage, WorkerM
 from livekit.protocol.rtc import SignalResponse
 from yarl import URL
 
-from harness.proxies import FILES, PROXIES, ProxiedCluster, proxied_cluster, proxy
-from harness.raw_client import RawClient
-from harness.settings import KEY_ID, SECRET
-from harness.tls import trusting
-from harness.video_measurements import NATIVE
-from harness.waiting import TIMEOUT_SECONDS, wait_until
-from harness.whip import CREDENTIALS, ENCODER, FRAGMENT, ask
+from harness.clients.raw_client import RawClient
+from harness.processes.settings import KEY_ID, SECRET
+from harness.rtc.video_measurements import NATIVE
+from harness.rtc.whip import CREDENTIALS, ENCODER, FRAGMENT, ask
+from harness.services.proxies import FILES, PROXIES, ProxiedCluster, proxied_cluster, proxy
+from harness.services.tls import trusting
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import Client, connect
 from palaver.doors.websocket import HEARTBEAT_SECONDS
 from palaver.http.pages import PAGE_FILES, load_page

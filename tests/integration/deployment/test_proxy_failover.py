@@ -24,10 +24,14 @@ from aiohttp import web
 from livekit import api
 from livekit.protocol.rtc import SignalResponse
 
-from harness.cluster import ClusterNode
+from harness.clients.raw_client import RawClient
 from harness.livekit.client import python_client
-from harness.ports import free_port
-from harness.proxies import (
+from harness.networks.ports import free_port
+from harness.processes.cluster import ClusterNode
+from harness.processes.settings import KEY_ID, SECRET
+from harness.rtc.video_measurements import NATIVE, ROOM, media_node_of
+from harness.rtc.whip import ENCODER
+from harness.services.proxies import (
     FILES,
     HOSTS,
     PROXIES,
@@ -37,12 +41,8 @@ from harness.proxies import (
     proxied_cluster,
     proxy,
 )
-from harness.raw_client import RawClient
-from harness.settings import KEY_ID, SECRET
-from harness.tls import trusting
-from harness.video_measurements import NATIVE, ROOM, media_node_of
-from harness.waiting import TIMEOUT_SECONDS
-from harness.whip import ENCODER
+from harness.services.tls import trusting
+from harness.suite.waiting import TIMEOUT_SECONDS
 from palaver.client import Client, connect
 from palaver.server import ANY_ROOM, make_token
 

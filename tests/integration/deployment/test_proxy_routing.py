@@ -15,10 +15,10 @@ import trustme
 from aiohttp import web
 from yarl import URL
 
-from harness.ports import free_port
-from harness.proxies import HOSTS, PROXIES, ProxyAddresses, proxy
-from harness.settings import KEY_ID, SECRET
-from harness.tls import trusting
+from harness.networks.ports import free_port
+from harness.processes.settings import KEY_ID, SECRET
+from harness.services.proxies import HOSTS, PROXIES, ProxyAddresses, proxy
+from harness.services.tls import trusting
 from palaver.client.node_selector import with_room_hint
 from palaver.server import make_token
 

@@ -12,17 +12,17 @@ from pathlib import Path
 
 import pytest
 
-from harness.command import run
-from harness.coturn import coturn, fixed_user_options, needs_coturn
-from harness.host_cluster import HostCluster, host_cluster
-from harness.host_network import needs_hosts
-from harness.media_room import subscribe_and_wait
-from harness.nat import GATEWAY_PORT, MEDIA_PORT, OUTSIDE, ROUTER, build_nat, public_address
-from harness.process import serving_process, write_settings
-from harness.spanning_rooms import exchange_video, media_nodes
-from harness.suites import for_release
-from harness.video_measurements import ROOM, joined_client, send_video, without_ice_timeout
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.networks.host_cluster import HostCluster, host_cluster
+from harness.networks.host_network import needs_hosts
+from harness.networks.nat import GATEWAY_PORT, MEDIA_PORT, OUTSIDE, ROUTER, build_nat, public_address
+from harness.processes.command import run
+from harness.processes.process import serving_process, write_settings
+from harness.rtc.media_room import subscribe_and_wait
+from harness.rtc.spanning_rooms import exchange_video, media_nodes
+from harness.rtc.video_measurements import ROOM, joined_client, send_video, without_ice_timeout
+from harness.services.coturn import coturn, fixed_user_options, needs_coturn
+from harness.suite.suites import for_release
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import Client, TestTone, connect
 from palaver.settings.addresses import url_host
 

@@ -16,14 +16,14 @@ from urllib.parse import urljoin
 import pytest
 import trustme
 
-from harness.encoder import encoder
 from harness.livekit.server_api import server_token
-from harness.node import RunningNode, running_node
-from harness.ports import free_port
-from harness.proxies import ProxyAddresses, nginx_site, proxy
-from harness.settings import node_settings
-from harness.waiting import wait_until
-from harness.whip import ENCODER, ask, endpoint_url
+from harness.networks.ports import free_port
+from harness.processes.node import RunningNode, running_node
+from harness.processes.settings import node_settings
+from harness.rtc.encoder import encoder
+from harness.rtc.whip import ENCODER, ask, endpoint_url
+from harness.services.proxies import ProxyAddresses, nginx_site, proxy
+from harness.suite.waiting import wait_until
 from palaver.cli.invite import find_meeting_page
 from palaver.cli.local_node import LocalNodeClient
 from palaver.doctor import check_target, meeting_page

@@ -11,12 +11,12 @@ from pathlib import Path
 
 import pytest
 
-from harness.containers import DEPLOY, Container, Platform, container_platform, poll_until_cluster, stop
-from harness.host_network import needs_hosts
-from harness.nats import needs_nats
-from harness.operator import ADMIN_TOKEN
-from harness.settings import SECRET
-from harness.waiting import poll_until
+from harness.clients.operator import ADMIN_TOKEN
+from harness.deployment.containers import DEPLOY, Container, Platform, container_platform, poll_until_cluster, stop
+from harness.networks.host_network import needs_hosts
+from harness.processes.settings import SECRET
+from harness.services.nats import needs_nats
+from harness.suite.waiting import poll_until
 
 pytestmark = needs_hosts()
 

@@ -14,10 +14,10 @@ from pathlib import Path
 
 import pytest
 
-from harness.host_cluster import host_cluster
-from harness.host_network import HostNetwork, needs_hosts
-from harness.media_room import subscribe_and_wait
-from harness.process import NodeProcess, serving_process
+from harness.networks.host_cluster import host_cluster
+from harness.networks.host_network import HostNetwork, needs_hosts
+from harness.processes.process import NodeProcess, serving_process
+from harness.rtc.media_room import subscribe_and_wait
 from palaver.client import Client, connect
 from palaver.rtc.patterns import TestPicture
 

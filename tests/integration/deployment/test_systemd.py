@@ -16,12 +16,12 @@ from pathlib import Path
 import pytest
 import trustme
 
-from harness.host_network import HostNetwork, needs_hosts
-from harness.machine import PYTHON, needs_machines, running_machine
-from harness.manual import ROOT, code_blocks
-from harness.service import ONE_SERVER_UNIT, UNITS, ServiceManagerStub, Unit
-from harness.settings import KEY_ID, SECRET
-from harness.waiting import TIMEOUT_SECONDS
+from harness.deployment.machine import PYTHON, needs_machines, running_machine
+from harness.deployment.service import ONE_SERVER_UNIT, UNITS, ServiceManagerStub, Unit
+from harness.networks.host_network import HostNetwork, needs_hosts
+from harness.processes.settings import KEY_ID, SECRET
+from harness.programs.manual import ROOT, code_blocks
+from harness.suite.waiting import TIMEOUT_SECONDS
 from palaver.auth.tokens import mint
 from palaver.client import connect
 from palaver.cluster import Authority

@@ -13,13 +13,13 @@ from pathlib import Path
 
 import pytest
 
-from harness.barrier import catch_up
-from harness.containers import STATE, Container, Platform, container_platform, stop
-from harness.host_network import needs_hosts
-from harness.manual import code_blocks
-from harness.mounted import cookie
-from harness.operator import ADMIN_TOKEN, ask
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.apps.mounted import cookie
+from harness.clients.barrier import catch_up
+from harness.clients.operator import ADMIN_TOKEN, ask
+from harness.deployment.containers import STATE, Container, Platform, container_platform, stop
+from harness.networks.host_network import needs_hosts
+from harness.programs.manual import code_blocks
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import Client, RequestRefused, TestTone, connect
 from palaver.doctor.system_processes import locker_of
 

@@ -7,14 +7,14 @@ from pathlib import Path
 import pytest
 from livekit.protocol.room import UpdateParticipantRequest
 
-from harness.encoder import encoder
 from harness.livekit.client import python_client
 from harness.livekit.scenarios import ROOM, _wait_for_data_channels, join, ours
 from harness.livekit.server_api import call_api, server_token
-from harness.manual import GATEWAY, code_blocks, run_example, wait_for_line
-from harness.node import running_node
-from harness.waiting import wait_until
-from harness.whip import WHIP_ENABLED, endpoint_url, player
+from harness.processes.node import running_node
+from harness.programs.manual import GATEWAY, code_blocks, run_example, wait_for_line
+from harness.rtc.encoder import encoder
+from harness.rtc.whip import WHIP_ENABLED, endpoint_url, player
+from harness.suite.waiting import wait_until
 from palaver.rtc.patterns import TestTone
 
 

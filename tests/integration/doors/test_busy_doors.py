@@ -11,11 +11,11 @@ from aiohttp import WSServerHandshakeError
 
 from harness.livekit.client import python_client
 from harness.livekit.raw_client import joined, receive, send
-from harness.node import RunningNode, running_node
-from harness.overload import overloaded
-from harness.scripted_calls import first_livekit_offer
-from harness.waiting import wait_until
-from harness.whip import OBS, PLAYER, ask, endpoint_url
+from harness.processes.node import RunningNode, running_node
+from harness.processes.overload import overloaded
+from harness.rtc.scripted_calls import first_livekit_offer
+from harness.rtc.whip import OBS, PLAYER, ask, endpoint_url
+from harness.suite.waiting import wait_until
 from palaver.client import connect
 from palaver.client.bot import Bot
 from palaver.doors import guard

@@ -8,11 +8,11 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from harness.livekit.raw_client import joined, receive, send
-from harness.process import NodeProcess, serving_process
-from harness.settings import KEY_ID, SECRET
-from harness.video_measurements import NATIVE
-from harness.waiting import TIMEOUT_SECONDS
-from harness.whip import ENCODER, PLAYER
+from harness.processes.process import NodeProcess, serving_process
+from harness.processes.settings import KEY_ID, SECRET
+from harness.rtc.video_measurements import NATIVE
+from harness.rtc.whip import ENCODER, PLAYER
+from harness.suite.waiting import TIMEOUT_SECONDS
 from palaver.auth.tokens import mint
 
 UPGRADE = "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n"

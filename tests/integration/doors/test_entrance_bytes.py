@@ -16,9 +16,7 @@ from livekit.protocol import agent_dispatch, room
 from livekit.protocol.agent import WorkerMessage
 from livekit.protocol.rtc import JoinRequest, SignalRequest
 
-from harness.costly_inputs import join_query
-from harness.door_fuzzing import ROUNDS, mutated, random_message
-from harness.entrances import (
+from harness.clients.entrances import (
     API_CALLER,
     CLIENTS,
     DOORS,
@@ -33,9 +31,11 @@ from harness.entrances import (
     http_request,
     raw_connection,
 )
-from harness.node import RunningNode, running_node
-from harness.settings import SECRET
-from harness.whip import CREDENTIALS, FRAGMENT
+from harness.inputs.costly_inputs import join_query
+from harness.inputs.door_fuzzing import ROUNDS, mutated, random_message
+from harness.processes.node import RunningNode, running_node
+from harness.processes.settings import SECRET
+from harness.rtc.whip import CREDENTIALS, FRAGMENT
 from palaver.doors.livekit.twirp import STATUS
 
 STATUSES = {101, 200, 201, 204, 400, 401, 403, 404, 405, 406, 408, 409, 412, 413, 415, 417, 426, 431, 501, 503, 505}

@@ -8,10 +8,10 @@ from collections.abc import Iterator
 
 import pytest
 
-from harness.costly_inputs import INPUTS, cost_of, measured_node, warm_up
-from harness.entrances import exchange, http_request
-from harness.operator import ADMIN_TOKEN
-from harness.process import NodeProcess
+from harness.clients.entrances import exchange, http_request
+from harness.clients.operator import ADMIN_TOKEN
+from harness.inputs.costly_inputs import INPUTS, cost_of, measured_node, warm_up
+from harness.processes.process import NodeProcess
 
 MAX_TURN_SECONDS = 0.5
 """Limit for the CPU time of one turn, with a wide margin for a busy machine. `make soak-doors` checks a tighter one."""

@@ -23,7 +23,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from livekit.protocol.agent import ServerMessage
 from livekit.protocol.rtc import SignalResponse
 
-from harness.entrances import (
+from harness.clients.entrances import (
     BINARY,
     CLIENTS,
     DOORS,
@@ -46,13 +46,13 @@ from harness.entrances import (
     raw_connection,
     turn_url,
 )
-from harness.node import RunningNode, running_node
-from harness.settings import SECRET
-from harness.suites import for_release
-from harness.tls import certificate
-from harness.turn_allocation import TURN, allocated, can_allocate
-from harness.waiting import wait_until
-from harness.whip import FRAGMENT
+from harness.processes.node import RunningNode, running_node
+from harness.processes.settings import SECRET
+from harness.rtc.turn_allocation import TURN, allocated, can_allocate
+from harness.rtc.whip import FRAGMENT
+from harness.services.tls import certificate
+from harness.suite.suites import for_release
+from harness.suite.waiting import wait_until
 from palaver.doors.entrance import SocketEntrance
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.methods.room_admin import KickUser

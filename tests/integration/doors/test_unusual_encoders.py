@@ -11,10 +11,10 @@ import av
 import pytest
 from aiortc import RTCPeerConnection, RTCRtpSender, RTCSessionDescription, VideoStreamTrack
 
-from harness.media import LOOPBACK
-from harness.node import RunningNode, running_node
-from harness.waiting import wait_until
-from harness.whip import ENCODER, WHIP_ENABLED, ask, endpoint_url, player
+from harness.processes.node import RunningNode, running_node
+from harness.rtc.media import LOOPBACK
+from harness.rtc.whip import ENCODER, WHIP_ENABLED, ask, endpoint_url, player
+from harness.suite.waiting import wait_until
 from palaver.rtc import peer_connection
 
 KEY_FRAME_INTERVAL = 10

@@ -10,15 +10,15 @@ from urllib.parse import urljoin
 
 import pytest
 
-from harness.cluster import process_cluster
-from harness.encoder import encoder
-from harness.media import LOOPBACK, Sink
-from harness.node import RunningNode, running_node
-from harness.offers import media, offer
-from harness.process import serving_process
-from harness.video_measurements import NATIVE
-from harness.waiting import wait_until
-from harness.whip import CREDENTIALS, ENCODER, FRAGMENT, H264, OBS, PLAYER, WHIP_ENABLED, ask, endpoint_url, player
+from harness.inputs.offers import media, offer
+from harness.processes.cluster import process_cluster
+from harness.processes.node import RunningNode, running_node
+from harness.processes.process import serving_process
+from harness.rtc.encoder import encoder
+from harness.rtc.media import LOOPBACK, Sink
+from harness.rtc.video_measurements import NATIVE
+from harness.rtc.whip import CREDENTIALS, ENCODER, FRAGMENT, H264, OBS, PLAYER, WHIP_ENABLED, ask, endpoint_url, player
+from harness.suite.waiting import wait_until
 from palaver.client import connect
 from palaver.doors.publisher_choice import select_producers
 from palaver.protocol.methods.invitation import CreateInvitation

@@ -10,14 +10,14 @@ from pathlib import Path
 
 import pytest
 
-from harness.cluster import ClusterNode, process_cluster
-from harness.encoder import encoder
 from harness.livekit.server_api import owner_and_other, two_nodes
-from harness.node import running_node
-from harness.suites import for_release
-from harness.video_measurements import NATIVE
-from harness.waiting import wait_until
-from harness.whip import CREDENTIALS, ENCODER, FRAGMENT, WHIP_ENABLED, ask, endpoint_url, player
+from harness.processes.cluster import ClusterNode, process_cluster
+from harness.processes.node import running_node
+from harness.rtc.encoder import encoder
+from harness.rtc.video_measurements import NATIVE
+from harness.rtc.whip import CREDENTIALS, ENCODER, FRAGMENT, WHIP_ENABLED, ask, endpoint_url, player
+from harness.suite.suites import for_release
+from harness.suite.waiting import wait_until
 from palaver.doors.client import InProcessClient
 from palaver.doors.livekit.ingress_store import IngressStore, new_ingress
 from palaver.protocol.close_codes import CloseCode

@@ -9,11 +9,11 @@ from contextlib import suppress
 
 import pytest
 
-from harness.embedding import NO_MEDIA, health_issues, joined, recording_app
-from harness.entrances import CLIENTS, is_admitted
-from harness.raw_client import connected_client
-from harness.settings import KEY_ID, SECRET
-from harness.waiting import wait_until
+from harness.apps.embedding import NO_MEDIA, health_issues, joined, recording_app
+from harness.clients.entrances import CLIENTS, is_admitted
+from harness.clients.raw_client import connected_client
+from harness.processes.settings import KEY_ID, SECRET
+from harness.suite.waiting import wait_until
 from palaver.app import App, ProtocolError, embed
 from palaver.client import RequestRefused
 from palaver.errors import SettingsError

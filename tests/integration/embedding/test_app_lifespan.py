@@ -9,8 +9,8 @@ from contextvars import ContextVar
 
 import pytest
 
-from harness.embedding import NO_MEDIA, joined
-from harness.waiting import wait_until
+from harness.apps.embedding import NO_MEDIA, joined
+from harness.suite.waiting import wait_until
 from palaver.app import App, ProtocolError, embed, embedded, local_admin
 from palaver.app.node_thread import node_on_thread
 from palaver.client import RequestRefused

@@ -12,10 +12,10 @@ import msgspec
 import pydantic
 import pytest
 
-from harness.counters import assert_metrics
-from harness.raw_client import connected_client
-from harness.settings import node_settings
-from harness.waiting import wait_until
+from harness.clients.raw_client import connected_client
+from harness.processes.counters import assert_metrics
+from harness.processes.settings import node_settings
+from harness.suite.waiting import wait_until
 from palaver.app import App, Caller, ProtocolError, embed
 from palaver.client import RequestRefused, connect
 from palaver.features.app_methods.methods import MAX_CALLS_PER_CLIENT, MAX_PARAMS_BYTES, MAX_RESULT_BYTES

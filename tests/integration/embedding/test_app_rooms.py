@@ -13,9 +13,9 @@ import msgspec
 import pydantic
 import pytest
 
-from harness.embedding import NO_MEDIA, recording_app
-from harness.formation import wait_until_formed
-from harness.waiting import wait_until
+from harness.apps.embedding import NO_MEDIA, recording_app
+from harness.processes.formation import wait_until_formed
+from harness.suite.waiting import wait_until
 from integration.embedding.test_embedded_node import member_settings, raw_joined
 from palaver.admin import room_state
 from palaver.app import App, ProtocolError, embed

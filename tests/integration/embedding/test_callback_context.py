@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from harness.waiting import TIMEOUT_SECONDS
-from harness.web_workers import web_server
+from harness.apps.web_workers import web_server
+from harness.suite.waiting import TIMEOUT_SECONDS
 from palaver.client import connect
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
@@ -20,7 +20,9 @@ CALLBACKS = {"authenticate", "on_join", "on_event", "app.report"}
 @pytest.mark.parametrize("workers", [pytest.param(1, marks=pytest.mark.release), 2])
 async def test_middleware_reaches_callbacks_by_the_scope_and_keeps_the_lifespans_context(workers, tmp_path):
     options = {"workers": workers, "PYTHONPATH": str(Path(__file__).parents[2])}
-    async with web_server("uvicorn-worker", "harness.tenant_site:site", tmp_path, "--preload", **options) as server:
+    async with web_server(
+        "uvicorn-worker", "harness.apps.tenant_site:site", tmp_path, "--preload", **options
+    ) as server:
         await server.wait_for_workers(workers)
         url, numbers = f"ws{server.url.removeprefix('http')}/rtc/v1", count()
         callbacks, ways = set(), set()

@@ -9,7 +9,7 @@ import sys
 
 import pytest
 
-from harness.classroom import (
+from harness.apps.classroom import (
     FOLDER,
     classroom,
     full_class,

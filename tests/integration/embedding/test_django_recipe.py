@@ -10,12 +10,12 @@ from types import SimpleNamespace
 import psycopg
 import pytest
 
-from harness.postgres import needs_postgres, running_postgres
-from harness.process import serving_process
-from harness.raw_client import connected_client
-from harness.settings import KEY_ID, SECRET
-from harness.waiting import wait_until
-from harness.web_workers import web_server
+from harness.apps.web_workers import web_server
+from harness.clients.raw_client import connected_client
+from harness.processes.process import serving_process
+from harness.processes.settings import KEY_ID, SECRET
+from harness.services.postgres import needs_postgres, running_postgres
+from harness.suite.waiting import wait_until
 from palaver.server import ANY_ROOM, make_token
 
 pytestmark = needs_postgres

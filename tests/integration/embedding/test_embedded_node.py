@@ -21,13 +21,13 @@ import pytest
 from fastapi import FastAPI, Request
 from fastapi.testclient import TestClient
 
-from harness.barrier import catch_up
-from harness.embedding import NO_MEDIA, health_issues, joined, recording_app
-from harness.entrances import LIVEKIT, WORKER, entered
-from harness.formation import wait_until_formed
-from harness.raw_client import connected_client
-from harness.settings import KEY_ID, LONG_LINK_TIMEOUT_SECONDS, SECRET, node_settings
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.apps.embedding import NO_MEDIA, health_issues, joined, recording_app
+from harness.clients.barrier import catch_up
+from harness.clients.entrances import LIVEKIT, WORKER, entered
+from harness.clients.raw_client import connected_client
+from harness.processes.formation import wait_until_formed
+from harness.processes.settings import KEY_ID, LONG_LINK_TIMEOUT_SECONDS, SECRET, node_settings
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.app import App, embed
 from palaver.app.embedded import create_node
 from palaver.client import TestTone

@@ -14,8 +14,8 @@ from pathlib import Path
 
 import pytest
 
-from harness.raw_client import connected_client
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.clients.raw_client import connected_client
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.app.node_thread import node_on_thread
 from palaver.errors import SettingsError
 

@@ -16,12 +16,12 @@ from urllib.parse import urlsplit
 import aiohttp
 import pytest
 
-from harness.media import LOOPBACK
-from harness.ports import free_port
-from harness.settings import KEY_ID, SECRET
-from harness.suites import for_release
-from harness.waiting import TIMEOUT_SECONDS, wait_until
-from harness.web_workers import hear
+from harness.apps.web_workers import hear
+from harness.networks.ports import free_port
+from harness.processes.settings import KEY_ID, SECRET
+from harness.rtc.media import LOOPBACK
+from harness.suite.suites import for_release
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.app import App, embed
 from palaver.client import connect
 from palaver.errors import StartError

@@ -16,12 +16,12 @@ from django.http import parse_cookie
 from starlette.requests import cookie_parser
 from starlette.responses import Response
 
-from harness.embedding import NO_MEDIA
-from harness.formation import wait_until_formed
-from harness.mounted import SECRET, cookie, login_app, site, web_server
-from harness.raw_client import connected_client
-from harness.waiting import wait_until
-from harness.web_app import serve_application
+from harness.apps.embedding import NO_MEDIA
+from harness.apps.mounted import SECRET, cookie, login_app, site, web_server
+from harness.apps.web_app import serve_application
+from harness.clients.raw_client import connected_client
+from harness.processes.formation import wait_until_formed
+from harness.suite.waiting import wait_until
 from palaver.app import App, embed
 from palaver.app.login import parse_cookies
 from palaver.client import RequestRefused, connect

@@ -17,11 +17,11 @@ from starlette.responses import PlainTextResponse
 from starlette.routing import Mount
 from starlette.testclient import TestClient
 
-from harness.embedding import NO_MEDIA
-from harness.mounted import cookie, login_app, site, web_server
-from harness.ports import free_port
-from harness.raw_client import connected_client
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.apps.embedding import NO_MEDIA
+from harness.apps.mounted import cookie, login_app, site, web_server
+from harness.clients.raw_client import connected_client
+from harness.networks.ports import free_port
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.app import App
 from palaver.client import connect
 from palaver.errors import SettingsError
@@ -271,7 +271,7 @@ from django.conf import settings
 from django.core.asgi import get_asgi_application
 from django.http import HttpResponse
 from django.urls import path
-from harness.mounted import login_app
+from harness.apps.mounted import login_app
 
 settings.configure(ROOT_URLCONF=__name__, ALLOWED_HOSTS=["*"])
 urlpatterns = [path("", lambda request: HttpResponse("home"))]

@@ -6,15 +6,15 @@ from pathlib import Path
 
 import pytest
 
-from harness.cluster import process_cluster
-from harness.process import serving_process
-from harness.waiting import TIMEOUT_SECONDS, poll_until, wait_until
+from harness.processes.cluster import process_cluster
+from harness.processes.process import serving_process
+from harness.suite.waiting import TIMEOUT_SECONDS, poll_until, wait_until
 from palaver.app.loading import load_app
 from palaver.client import connect
 from palaver.errors import SettingsError
 from palaver.settings import Override, load
 
-APP = ("--app", "harness.printing_app:app")
+APP = ("--app", "harness.apps.printing_app:app")
 TESTS = str(Path(__file__).parents[2])
 
 

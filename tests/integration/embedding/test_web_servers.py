@@ -15,12 +15,12 @@ from pathlib import Path
 import aiohttp
 import pytest
 
-from harness.media import LOOPBACK
-from harness.ports import free_port
-from harness.settings import LONG_LINK_TIMEOUT_SECONDS
-from harness.venvs import python_with
-from harness.waiting import TIMEOUT_SECONDS, wait_until
-from harness.web_workers import SERVERS, hear, lock_files, web_server
+from harness.apps.web_workers import SERVERS, hear, lock_files, web_server
+from harness.networks.ports import free_port
+from harness.processes.settings import LONG_LINK_TIMEOUT_SECONDS
+from harness.programs.venvs import python_with
+from harness.rtc.media import LOOPBACK
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import connect
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
@@ -40,7 +40,7 @@ async def site(kind, framework, directory, *options, workers=1):
     }
     environ = {"FRAMEWORK": framework, "SETTINGS": json.dumps(settings), "PYTHONPATH": os.pathsep.join(paths)}
     async with web_server(
-        kind, "harness.framework_site:site", directory, *options, workers=workers, **environ
+        kind, "harness.apps.framework_site:site", directory, *options, workers=workers, **environ
     ) as server:
 
         async def answers():

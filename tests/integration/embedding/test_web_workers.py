@@ -15,13 +15,13 @@ from urllib.parse import urlsplit
 import aiohttp
 import pytest
 
-from harness.barrier import catch_up
-from harness.embedding import NO_MEDIA
-from harness.media import LOOPBACK
-from harness.ports import free_port
-from harness.settings import KEY_ID, LONG_LINK_TIMEOUT_SECONDS, SECRET
-from harness.waiting import TIMEOUT_SECONDS, wait_until
-from harness.web_workers import hear, lock_files, web_server
+from harness.apps.embedding import NO_MEDIA
+from harness.apps.web_workers import hear, lock_files, web_server
+from harness.clients.barrier import catch_up
+from harness.networks.ports import free_port
+from harness.processes.settings import KEY_ID, LONG_LINK_TIMEOUT_SECONDS, SECRET
+from harness.rtc.media import LOOPBACK
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.app import embed
 from palaver.app.web_workers import WebWorker
 from palaver.client import RequestRefused, connect
@@ -38,7 +38,7 @@ async def site(kind, directory, *options, workers, settings=NO_MEDIA, waits=True
     settings = json.dumps({"cluster.link_timeout_seconds": LONG_LINK_TIMEOUT_SECONDS, **settings})
     environ |= {"SETTINGS": settings, "PYTHONPATH": str(Path(__file__).parents[2])}
     async with web_server(
-        kind, "harness.embedding_site:site", directory, *options, workers=workers, **environ
+        kind, "harness.apps.embedding_site:site", directory, *options, workers=workers, **environ
     ) as server:
         if waits:
             await server.wait_for_workers(workers)

@@ -1,4 +1,4 @@
-"""Every kind of client notices of each failure what harness/failure_table.py says, and the call works again afterwards."""
+"""Every kind of client notices of each failure what harness/histories/failure_table.py says, and the call recovers."""
 
 from __future__ import annotations
 
@@ -10,12 +10,24 @@ from pathlib import Path
 import pytest
 import trustme
 
-from harness.browser import chromium_path
-from harness.failure_table import BLOCKED, DRAIN, HOME, KILL, MEDIA, OUTCOMES, OWNER, POWER_LOSS, ROWS, STALL, UNNOTICED
-from harness.host_network import needs_hosts
-from harness.mixed_call import CLIENT_HOST, FIRST_HOSTS, mixed_call
-from harness.tls import trusting
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.browsers.browser import chromium_path
+from harness.histories.failure_table import (
+    BLOCKED,
+    DRAIN,
+    HOME,
+    KILL,
+    MEDIA,
+    OUTCOMES,
+    OWNER,
+    POWER_LOSS,
+    ROWS,
+    STALL,
+    UNNOTICED,
+)
+from harness.histories.mixed_call import CLIENT_HOST, FIRST_HOSTS, mixed_call
+from harness.networks.host_network import needs_hosts
+from harness.services.tls import trusting
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 
 pytestmark = [
     needs_hosts(),

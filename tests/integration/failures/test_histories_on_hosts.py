@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from harness.history_judge import judge
-from harness.history_testbed import Scenario
-from harness.host_network import needs_hosts
-from harness.real_histories import run_on_hosts
+from harness.histories.history_judge import judge
+from harness.histories.history_testbed import Scenario
+from harness.histories.real_histories import run_on_hosts
+from harness.networks.host_network import needs_hosts
 
 pytestmark = [needs_hosts(), pytest.mark.default_timeouts]
 

@@ -9,14 +9,14 @@ from pathlib import Path
 
 import pytest
 
-from harness.client_scenarios import Driver, PythonDriver, Report, node_process
-from harness.history import History, Partition
-from harness.history_judge import judge
-from harness.history_testbed import Scenario
-from harness.host_network import needs_hosts
-from harness.npm import needs_websocket
-from harness.real_histories import HostTestbed, host_testbed
-from harness.waiting import wait_until
+from harness.clients.client_scenarios import Driver, PythonDriver, Report, node_process
+from harness.histories.history import History, Partition
+from harness.histories.history_judge import judge
+from harness.histories.history_testbed import Scenario
+from harness.histories.real_histories import HostTestbed, host_testbed
+from harness.networks.host_network import needs_hosts
+from harness.programs.npm import needs_websocket
+from harness.suite.waiting import wait_until
 
 pytestmark = [needs_hosts(), needs_websocket, pytest.mark.default_timeouts]
 

@@ -15,13 +15,13 @@ from typing import Any
 import aiohttp
 import pytest
 
-from harness.media import LOOPBACK
-from harness.node import running_node
-from harness.operator import ask
-from harness.process import serving_process
-from harness.raw_client import connected_client, joined_client
-from harness.settings import KEY_ID, SECRET
-from harness.waiting import TIMEOUT_SECONDS
+from harness.clients.operator import ask
+from harness.clients.raw_client import connected_client, joined_client
+from harness.processes.node import running_node
+from harness.processes.process import serving_process
+from harness.processes.settings import KEY_ID, SECRET
+from harness.rtc.media import LOOPBACK
+from harness.suite.waiting import TIMEOUT_SECONDS
 from palaver.auth.tokens import mint
 from palaver.client import connect
 from palaver.media import EmbeddedMediaNode

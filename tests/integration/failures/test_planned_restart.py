@@ -12,19 +12,19 @@ from typing import Any
 import pytest
 from livekit import api
 
-from harness.cluster import process_cluster
-from harness.formation import wait_until_formed
+from harness.apps.webhook_receiver import webhook_receiver
+from harness.clients.operator import ADMIN_TOKEN
+from harness.clients.raw_client import connected_client, joined_client
 from harness.livekit.balancer import balancer
 from harness.livekit.client import python_client
 from harness.livekit.scenarios import ROOM, join, livekit_url
-from harness.node import RunningNode, running_node
-from harness.operator import ADMIN_TOKEN
-from harness.process import NodeProcess, serving_process
-from harness.raw_client import connected_client, joined_client
-from harness.settings import KEY_ID, SECRET
-from harness.suites import for_release
-from harness.waiting import TIMEOUT_SECONDS, wait_until
-from harness.webhook_receiver import webhook_receiver
+from harness.processes.cluster import process_cluster
+from harness.processes.formation import wait_until_formed
+from harness.processes.node import RunningNode, running_node
+from harness.processes.process import NodeProcess, serving_process
+from harness.processes.settings import KEY_ID, SECRET
+from harness.suite.suites import for_release
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from integration.failures.test_room_end_after_crash import member
 from palaver.client import TestTone, connect
 from palaver.webhooks import webhooks

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from harness.rolling_restart import SMALL_LOAD, restart_under_load
+from harness.deployment.rolling_restart import SMALL_LOAD, restart_under_load
 
 pytestmark = pytest.mark.default_timeouts
 

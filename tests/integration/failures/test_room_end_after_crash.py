@@ -9,12 +9,12 @@ from typing import Any
 
 import msgspec
 
-from harness.formation import wait_until_formed
-from harness.live_files import copy_live_folder
-from harness.node import RunningNode, running_node
-from harness.operator import ADMIN_TOKEN
-from harness.raw_client import joined_client
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.clients.operator import ADMIN_TOKEN
+from harness.clients.raw_client import joined_client
+from harness.processes.formation import wait_until_formed
+from harness.processes.live_files import copy_live_folder
+from harness.processes.node import RunningNode, running_node
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.node import SignalingNode
 
 

@@ -13,12 +13,12 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from harness.cluster import ClusterNode, process_cluster
-from harness.nats import also_over_nats_for_release, nats_server, needs_nats
-from harness.operator import ADMIN_TOKEN, ask
-from harness.raw_client import connected_client
-from harness.video_measurements import ROOM, joined_client
-from harness.waiting import TIMEOUT_SECONDS, poll_until, wait_until
+from harness.clients.operator import ADMIN_TOKEN, ask
+from harness.clients.raw_client import connected_client
+from harness.processes.cluster import ClusterNode, process_cluster
+from harness.rtc.video_measurements import ROOM, joined_client
+from harness.services.nats import also_over_nats_for_release, nats_server, needs_nats
+from harness.suite.waiting import TIMEOUT_SECONDS, poll_until, wait_until
 from palaver.client import Event, RequestRefused, connect
 from palaver.cluster import ClusterMember
 from palaver.settings.groups import ClusterSettings

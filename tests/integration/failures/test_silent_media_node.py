@@ -8,13 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from harness.failover_calls import CLIENT_HOST, moves, room_on_hosts
-from harness.host_network import needs_hosts
+from harness.histories.failover_calls import CLIENT_HOST, moves, room_on_hosts
 from harness.livekit.client import python_client
-from harness.settings import KEY_ID, SECRET
-from harness.spanning_rooms import media_nodes
-from harness.video_measurements import ROOM, send_video, without_ice_timeout
-from harness.waiting import poll_until
+from harness.networks.host_network import needs_hosts
+from harness.processes.settings import KEY_ID, SECRET
+from harness.rtc.spanning_rooms import media_nodes
+from harness.rtc.video_measurements import ROOM, send_video, without_ice_timeout
+from harness.suite.waiting import poll_until
 from palaver.auth.tokens import mint
 from palaver.rtc.patterns import TestTone
 

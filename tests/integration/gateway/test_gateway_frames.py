@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from harness.clock import Clock
-from harness.waiting import wait_until
+from harness.simulation.clock import Clock
+from harness.suite.waiting import wait_until
 from unit.gateway.raw_websocket import (
     BINARY,
     CLOSE,

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from harness.waiting import wait_until
+from harness.suite.waiting import wait_until
 from unit.gateway.raw_websocket import TEXT, RawWebSocket, Recorder, close_frame, frame, serving
 
 pytestmark = pytest.mark.uvloop

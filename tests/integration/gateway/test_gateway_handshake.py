@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 import trustme
 
-from harness.clock import Clock
-from harness.tls import certificate, trusting
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.services.tls import certificate, trusting
+from harness.simulation.clock import Clock
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.errors import SettingsError, StartError
 from palaver.gateway import ClientGateway
 from palaver.gateway.handshake import MAX_HEAD_BYTES

@@ -12,8 +12,8 @@ from typing import Any
 
 import pytest
 
-from harness.clock import Clock
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.simulation.clock import Clock
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.gateway import ClientGateway
 from unit.gateway.raw_websocket import PING, PONG, TEXT, RawWebSocket, Recorder, close_frame, frame, request, serving
 

@@ -14,11 +14,11 @@ import aiohttp
 import pytest
 import trustme
 
-from harness.node import running_node
-from harness.process import serving_process
-from harness.raw_client import connected_client
-from harness.tls import certificate, trusting
-from harness.waiting import wait_until
+from harness.clients.raw_client import connected_client
+from harness.processes.node import running_node
+from harness.processes.process import serving_process
+from harness.services.tls import certificate, trusting
+from harness.suite.waiting import wait_until
 from palaver.http.page_server import GatewayPages
 from palaver.http.pages import CONSOLE_FILES, PAGE_FILES, SCRIPT_FILES, load_page
 from palaver.settings.groups import HttpSettings

@@ -16,10 +16,10 @@ import pytest
 import trustme
 
 import palaver
-from harness.clock import Clock
-from harness.plane import SDP, Stage
-from harness.settings import node_settings
-from harness.tls import certificate, trusting_anybody
+from harness.processes.settings import node_settings
+from harness.services.tls import certificate, trusting_anybody
+from harness.simulation.clock import Clock
+from harness.simulation.plane import SDP, Stage
 from palaver.gateway.connection_table import ConnectionTable
 from palaver.native import ProcessStallDetector
 from properties.test_fast_path import LIMITS, next_event, said, sit_down

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from harness.waiting import wait_until
+from harness.suite.waiting import wait_until
 from unit.gateway.raw_websocket import BINARY, CLOSE, PING, TEXT, RawWebSocket, Recorder, close_frame, frame, serving
 
 pytestmark = pytest.mark.uvloop

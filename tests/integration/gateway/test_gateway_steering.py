@@ -16,9 +16,9 @@ import msgspec
 import pytest
 import trustme
 
-from harness.clock import Clock
-from harness.tls import certificate, trusting_anybody
-from harness.waiting import is_readable, wait_until
+from harness.services.tls import certificate, trusting_anybody
+from harness.simulation.clock import Clock
+from harness.suite.waiting import is_readable, wait_until
 from palaver.gateway import ClientGateway, upgrade
 from palaver.links.port import NodeIncarnation
 from palaver.node import worker_handoff

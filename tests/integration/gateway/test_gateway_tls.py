@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 import trustme
 
-from harness.clock import Clock
-from harness.tls import certificate, probe, trusting, trusting_anybody
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.services.tls import certificate, probe, trusting, trusting_anybody
+from harness.simulation.clock import Clock
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.gateway import ClientGateway
 from unit.gateway.raw_websocket import TEXT, RawWebSocket, Recorder, ask, frame, request, serving
 

@@ -24,9 +24,9 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, ed448, ed25519, rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, load_pem_private_key
 
-from harness.entrances import frame
-from harness.tls import certificate, probe, trusting, trusting_anybody
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.clients.entrances import frame
+from harness.services.tls import certificate, probe, trusting, trusting_anybody
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.cli import ticket_secrets
 from palaver.gateway import ClientGateway
 from palaver.gateway.tls import GatewayTls

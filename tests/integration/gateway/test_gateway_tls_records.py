@@ -15,9 +15,9 @@ from typing import Any, TypeVar
 import pytest
 import trustme
 
-from harness.entrances import frame
-from harness.tls import certificate, trusting_anybody
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.clients.entrances import frame
+from harness.services.tls import certificate, trusting_anybody
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.gateway import ClientGateway
 from palaver.gateway.inbox import MAX_INBOX_MESSAGES
 from palaver.gateway.tls import TlsTransport

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.gateway import ClientGateway
 from palaver.gateway.connection import ConnectionState
 from palaver.gateway.connection_table import WRITE_BYTES

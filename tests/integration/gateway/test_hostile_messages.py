@@ -12,8 +12,8 @@ from typing import Any
 
 import pytest
 
-from harness.node import RunningNode, running_node
-from harness.waiting import wait_until
+from harness.processes.node import RunningNode, running_node
+from harness.suite.waiting import wait_until
 from palaver.protocol.types import Role
 from unit.gateway.raw_websocket import BINARY, TEXT, RawWebSocket, ask, frame, request
 

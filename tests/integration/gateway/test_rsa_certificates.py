@@ -11,10 +11,10 @@ from aiortc.rtcdtlstransport import generate_certificate
 from cryptography.hazmat.primitives.asymmetric import rsa
 from OpenSSL import SSL
 
-from harness.media import LOOPBACK
-from harness.node import running_node
-from harness.waiting import wait_until
-from harness.whip import WHIP_ENABLED, ask, endpoint_url
+from harness.processes.node import running_node
+from harness.rtc.media import LOOPBACK
+from harness.rtc.whip import WHIP_ENABLED, ask, endpoint_url
+from harness.suite.waiting import wait_until
 from palaver.rtc import peer_connection
 
 REASONS = {

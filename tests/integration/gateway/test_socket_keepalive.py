@@ -9,8 +9,8 @@ import weakref
 import msgspec
 import pytest
 
-from harness.clock import Clock
-from harness.waiting import wait_until
+from harness.simulation.clock import Clock
+from harness.suite.waiting import wait_until
 from palaver.client.session import PROBE_AFTER_SECONDS
 from palaver.gateway import ClientGateway
 from palaver.gateway.connection_table import MAX_TICK_SECONDS

@@ -10,12 +10,12 @@ from pathlib import Path
 import pytest
 import trustme
 
-from harness.clock import Clock
-from harness.cluster import open_room_at, process_cluster
-from harness.nats import also_over_nats_for_release
-from harness.node import running_node
-from harness.tls import trusting
-from harness.waiting import wait_until
+from harness.processes.cluster import open_room_at, process_cluster
+from harness.processes.node import running_node
+from harness.services.nats import also_over_nats_for_release
+from harness.services.tls import trusting
+from harness.simulation.clock import Clock
+from harness.suite.waiting import wait_until
 from palaver.client import connect
 from unit.gateway.raw_websocket import TEXT, RawWebSocket, Recorder, close_frame, frame, request, serving
 

@@ -14,7 +14,7 @@ from livekit import api
 from livekit.protocol.agent import JT_PARTICIPANT, AvailabilityResponse, MigrateJobRequest, UpdateWorkerStatus
 from livekit.protocol.models import ParticipantInfo
 
-from harness.cluster import ClusterNode, ProcessCluster, open_room_at, process_cluster
+from harness.clients.operator import ask
 from harness.livekit.agent_calls import AGENT_TIMEOUT_SECONDS, BUSY_MACHINE, Call, count_workers, voice_call
 from harness.livekit.agent_tones import HUM, LOUD, RATE, Recognizer, synthesize
 from harness.livekit.agent_workers import ManualWorker, manual_worker, sdk_worker
@@ -22,15 +22,15 @@ from harness.livekit.balancer import Balancer, balancer
 from harness.livekit.client import HERE
 from harness.livekit.scenarios import livekit_url
 from harness.livekit.server_sdks import http_url
-from harness.manual import code_blocks
-from harness.media import LOOPBACK, Sink
-from harness.node import running_node
-from harness.operator import ask
-from harness.process import NodeProcess
-from harness.settings import KEY_ID, SECRET
-from harness.video_measurements import NATIVE
-from harness.waiting import poll_until, wait_until
-from harness.whip import endpoint_url, player
+from harness.processes.cluster import ClusterNode, ProcessCluster, open_room_at, process_cluster
+from harness.processes.node import running_node
+from harness.processes.process import NodeProcess
+from harness.processes.settings import KEY_ID, SECRET
+from harness.programs.manual import code_blocks
+from harness.rtc.media import LOOPBACK, Sink
+from harness.rtc.video_measurements import NATIVE
+from harness.rtc.whip import endpoint_url, player
+from harness.suite.waiting import poll_until, wait_until
 from palaver.client import Client, connect
 from palaver.server import make_token
 

@@ -16,13 +16,13 @@ from livekit.protocol import agent_dispatch as dispatch
 from livekit.protocol import room as api
 from livekit.protocol.models import TrackSource
 
+from harness.apps.web_app import serve_application
+from harness.clients.operator import ADMIN_TOKEN
+from harness.clients.raw_client import RawClient, connected_client, joined_client
 from harness.livekit.server_api import call_api, owner_and_other, server_token, two_nodes
 from harness.livekit.server_scenarios import next_event
-from harness.node import RunningNode, running_node
-from harness.operator import ADMIN_TOKEN
-from harness.raw_client import RawClient, connected_client, joined_client
-from harness.settings import KEY_ID
-from harness.web_app import serve_application
+from harness.processes.node import RunningNode, running_node
+from harness.processes.settings import KEY_ID
 from palaver.admin.requests import AdminRequest
 from palaver.protocol.methods.prepared import PrepareRoom
 from palaver.protocol.types import Role

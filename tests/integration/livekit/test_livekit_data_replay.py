@@ -17,9 +17,9 @@ from livekit.protocol.models import DataPacket
 
 from harness.livekit.raw_client import joined, receive, send
 from harness.livekit.server_api import owner_and_other, two_nodes
-from harness.media import LOOPBACK
-from harness.node import RunningNode
-from harness.waiting import wait_until
+from harness.processes.node import RunningNode
+from harness.rtc.media import LOOPBACK
+from harness.suite.waiting import wait_until
 from palaver.rtc import peer_connection
 
 

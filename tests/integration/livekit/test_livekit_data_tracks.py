@@ -16,8 +16,8 @@ from harness.livekit.client import python_client
 from harness.livekit.raw_client import joined, receive, send
 from harness.livekit.scenarios import ROOM, deliver_frame, join, livekit_url
 from harness.livekit.server_api import call_api, server_token, two_nodes
-from harness.node import RunningNode, running_node
-from harness.waiting import wait_until
+from harness.processes.node import RunningNode, running_node
+from harness.suite.waiting import wait_until
 from palaver.doors.livekit.data_track_router import new_data_track_id
 
 

@@ -20,17 +20,17 @@ from aiortc import RTCDtlsTransport
 from aiortc.rtp import RtpPacket, is_rtcp
 from livekit import api
 
+from harness.apps.web_app import serve_application
+from harness.clients.operator import ADMIN_TOKEN
+from harness.clients.raw_client import joined_client
 from harness.livekit.client import python_client
 from harness.livekit.server_api import call_api, owner_and_other, server_token, two_nodes
 from harness.livekit.server_sdks import http_url
-from harness.media import LOOPBACK
-from harness.mp4 import BLUE, GREEN, RED, Mp4, needs_fonts
-from harness.node import RunningNode, running_node
-from harness.operator import ADMIN_TOKEN
-from harness.raw_client import joined_client
-from harness.settings import KEY_ID, SECRET
-from harness.waiting import TIMEOUT_SECONDS, wait_until
-from harness.web_app import serve_application
+from harness.processes.node import RunningNode, running_node
+from harness.processes.settings import KEY_ID, SECRET
+from harness.rtc.media import LOOPBACK
+from harness.rtc.mp4 import BLUE, GREEN, RED, Mp4, needs_fonts
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import TestTone, connect
 from palaver.features.recording.state import requested_id
 from palaver.protocol.mixes import Mix, Mp4Options

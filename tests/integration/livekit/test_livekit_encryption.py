@@ -10,12 +10,12 @@ import pytest
 from aiohttp import ClientWebSocketResponse
 from livekit.protocol.models import Encryption
 
+from harness.inputs.offers import media, offer
 from harness.livekit.client import python_client
 from harness.livekit.raw_client import joined, receive, send
 from harness.livekit.scenarios import ROOM, join, ours
-from harness.node import RunningNode, running_node
-from harness.offers import media, offer
-from harness.whip import endpoint_url, player
+from harness.processes.node import RunningNode, running_node
+from harness.rtc.whip import endpoint_url, player
 from palaver.client import MediaEnded
 
 

@@ -10,18 +10,18 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from harness.cluster import process_cluster
-from harness.encoder import encoder
-from harness.go import go_program
 from harness.livekit.client import HERE, LiveKitClient, process_client, python_client
 from harness.livekit.go_sdk import build_go_participant, needs_go
 from harness.livekit.scenarios import ROOM, follow_a_move, join, ours
-from harness.node import RunningNode, running_node
-from harness.settings import KEY_ID, SECRET
-from harness.suites import for_release
-from harness.video_measurements import NATIVE, joined_client
-from harness.waiting import wait_until
-from harness.whip import endpoint_url
+from harness.processes.cluster import process_cluster
+from harness.processes.node import RunningNode, running_node
+from harness.processes.settings import KEY_ID, SECRET
+from harness.programs.go import go_program
+from harness.rtc.encoder import encoder
+from harness.rtc.video_measurements import NATIVE, joined_client
+from harness.rtc.whip import endpoint_url
+from harness.suite.suites import for_release
+from harness.suite.waiting import wait_until
 from palaver.auth.tokens import mint
 from palaver.client import Client
 from palaver.doors import websocket

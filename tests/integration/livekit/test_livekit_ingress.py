@@ -14,17 +14,17 @@ from livekit import api
 from livekit.protocol.ingress import IngressState
 from msgspec.structs import replace
 
-from harness.encoder import encoder
+from harness.apps.web_app import serve_application
+from harness.clients.raw_client import connected_client
 from harness.livekit.client import python_client
 from harness.livekit.scenarios import ROOM, join
 from harness.livekit.server_api import call_api, server_token, two_nodes
 from harness.livekit.server_sdks import http_url
-from harness.node import RunningNode, running_node
-from harness.raw_client import connected_client
-from harness.settings import KEY_ID, SECRET
-from harness.waiting import TIMEOUT_SECONDS, wait_until
-from harness.web_app import serve_application
-from harness.whip import ENCODER, ask, endpoint_url
+from harness.processes.node import RunningNode, running_node
+from harness.processes.settings import KEY_ID, SECRET
+from harness.rtc.encoder import encoder
+from harness.rtc.whip import ENCODER, ask, endpoint_url
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.doors.livekit import ingress_service
 from palaver.doors.livekit.ingress_store import IngressStore, new_ingress
 

@@ -18,9 +18,9 @@ from harness.livekit.client import python_client
 from harness.livekit.raw_client import joined, receive, send
 from harness.livekit.scenarios import livekit_url
 from harness.livekit.server_sdks import http_url
-from harness.node import RunningNode, running_node
-from harness.settings import KEY_ID, SECRET
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.processes.node import RunningNode, running_node
+from harness.processes.settings import KEY_ID, SECRET
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import connect
 from palaver.features.agents.jobs import Job, jobs_of
 from palaver.server import ANY_ROOM, make_token

@@ -10,13 +10,13 @@ from typing import Any
 
 import pytest
 
+from harness.clients.silent_publishers import silent_publishers
 from harness.livekit.raw_client import joined, receive
-from harness.node import running_node
-from harness.scripted_calls import LiveKitCaller, ScriptedCall, scripted_call
-from harness.silent_publishers import silent_publishers
-from harness.spanning_rooms import ROOM, room_in_regions
-from harness.suites import for_release
-from harness.waiting import wait_until
+from harness.processes.node import running_node
+from harness.rtc.scripted_calls import LiveKitCaller, ScriptedCall, scripted_call
+from harness.rtc.spanning_rooms import ROOM, room_in_regions
+from harness.suite.suites import for_release
+from harness.suite.waiting import wait_until
 from palaver.doors.client import InProcessClient, RequestRefused
 from palaver.doors.livekit.media_sections import parse_sdp
 from palaver.sdp.codecs import codec_names

@@ -16,14 +16,14 @@ from livekit import api
 from livekit.protocol.models import ClientInfo, DisconnectReason, ParticipantPermission, SubscriptionError
 from livekit.protocol.rtc import LeaveRequest, StreamState
 
-from harness.entrances import LIVEKIT
+from harness.clients.entrances import LIVEKIT
 from harness.livekit.client import python_client
 from harness.livekit.raw_client import joined, receive, send
 from harness.livekit.scenarios import ROOM, join, ours
 from harness.livekit.server_api import call_api, server_token
-from harness.node import RunningNode, running_node
-from harness.settings import KEY_ID, SECRET
-from harness.waiting import wait_until
+from harness.processes.node import RunningNode, running_node
+from harness.processes.settings import KEY_ID, SECRET
+from harness.suite.waiting import wait_until
 
 
 @pytest.fixture

@@ -8,7 +8,7 @@ from livekit.protocol.rtc import SignalResponse
 from harness.livekit.client import python_client
 from harness.livekit.raw_client import joined, receive
 from harness.livekit.scenarios import FEATURES, ROOM, join
-from harness.node import running_node
+from harness.processes.node import running_node
 
 
 @pytest.mark.parametrize("feature", FEATURES)

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from harness.livekit.raw_client import joined, receive, send
-from harness.node import running_node
-from harness.waiting import wait_until
+from harness.processes.node import running_node
+from harness.suite.waiting import wait_until
 from palaver.protocol.methods.room_admin import SetRole
 from palaver.rooms.rule_values import RoomLock
 from palaver.signaling.administration import OPERATOR

@@ -13,11 +13,11 @@ from aiohttp import ClientWebSocketResponse
 from livekit.protocol.models import DisconnectReason, ParticipantInfo, TrackType, VideoQuality
 from livekit.protocol.rtc import LeaveRequest, SessionDescription, SignalResponse
 
+from harness.clients.operator import ADMIN_TOKEN
+from harness.inputs.offers import data_channel, media, offer
 from harness.livekit.raw_client import joined, send
-from harness.node import RunningNode, running_node
-from harness.offers import data_channel, media, offer
-from harness.operator import ADMIN_TOKEN
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.processes.node import RunningNode, running_node
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import Client, connect
 from palaver.doors.livekit.ids import producer_of
 from palaver.doors.livekit.subscriptions import Subscriptions

@@ -15,8 +15,7 @@ import pytest
 from livekit.protocol.models import ParticipantInfo, TrackSource
 from livekit.protocol.rtc import JoinRequest, RequestResponse, SignalResponse
 
-from harness.costly_inputs import join_query, permission
-from harness.entrances import (
+from harness.clients.entrances import (
     API_CALLER,
     DOORS,
     LIVEKIT,
@@ -31,16 +30,17 @@ from harness.entrances import (
     is_admitted,
     raw_connection,
 )
+from harness.clients.raw_client import joined_client
+from harness.inputs.costly_inputs import join_query, permission
 from harness.livekit.client import HERE, python_client
 from harness.livekit.raw_client import joined, receive, send
 from harness.livekit.scenarios import join, ours
 from harness.livekit.server_sdks import python_server
-from harness.node import RunningNode, running_node
-from harness.npm import installed, needs_npm, run
-from harness.raw_client import joined_client
-from harness.settings import KEY_ID, SECRET
-from harness.waiting import TIMEOUT_SECONDS, wait_until
-from harness.whip import endpoint_url, player
+from harness.processes.node import RunningNode, running_node
+from harness.processes.settings import KEY_ID, SECRET
+from harness.programs.npm import installed, needs_npm, run
+from harness.rtc.whip import endpoint_url, player
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.doors.livekit.room_view import RoomView
 from palaver.protocol import events
 from palaver.protocol.close_codes import CloseCode

@@ -11,11 +11,11 @@ import pytest
 from livekit.protocol.egress import ListEgressRequest
 from livekit.protocol.room import CreateRoomRequest, ListRoomsRequest, ListRoomsResponse
 
-from harness.cluster import open_room_at, process_cluster
 from harness.livekit.server_api import call_api, server_token, two_nodes
-from harness.node import RunningNode
-from harness.suites import for_release
-from harness.waiting import poll_until
+from harness.processes.cluster import open_room_at, process_cluster
+from harness.processes.node import RunningNode
+from harness.suite.suites import for_release
+from harness.suite.waiting import poll_until
 from palaver.admin import open_rooms
 from palaver.admin.requests import AdminRequest, decode_response
 from palaver.admin.schemas import RoomPage

@@ -21,10 +21,10 @@ from livekit.protocol.room import (
     UpdateParticipantRequest,
 )
 
+from harness.clients.raw_client import connected_client, joined_client
 from harness.livekit.server_api import call_api, server_token
 from harness.livekit.server_sdks import http_url
-from harness.node import RunningNode, running_node
-from harness.raw_client import connected_client, joined_client
+from harness.processes.node import RunningNode, running_node
 from palaver.admin.requests import AdminRequest
 from palaver.doors.livekit.agent_dispatch import AgentDispatchService
 from palaver.doors.livekit.room_service import AdminApiClient, RoomService

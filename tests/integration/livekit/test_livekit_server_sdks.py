@@ -7,7 +7,7 @@ import asyncio
 from harness.livekit.server_api import two_nodes
 from harness.livekit.server_scenarios import SERVER_FEATURES, Scene
 from harness.livekit.server_sdks import SERVER_SDKS, with_each_sdk
-from harness.waiting import wait_until
+from harness.suite.waiting import wait_until
 
 
 @with_each_sdk

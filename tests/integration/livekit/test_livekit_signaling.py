@@ -18,10 +18,10 @@ from livekit.protocol.rtc import (
 )
 
 from harness.livekit.raw_client import joined, receive, send
-from harness.node import running_node
-from harness.scripted_calls import LiveKitCaller, encode_join_request, first_livekit_offer, scripted_call
-from harness.waiting import TIMEOUT_SECONDS, wait_until
-from harness.whip import endpoint_url
+from harness.processes.node import running_node
+from harness.rtc.scripted_calls import LiveKitCaller, encode_join_request, first_livekit_offer, scripted_call
+from harness.rtc.whip import endpoint_url
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import connect
 from palaver.doors import websocket
 from palaver.doors.livekit import participant, subscriptions

@@ -20,14 +20,14 @@ from livekit.protocol.models import (
 )
 from livekit.protocol.rtc import RequestResponse, SignalResponse
 
+from harness.clients.silent_publishers import silent_publishers
+from harness.inputs.offers import CODECS, media, offer
 from harness.livekit.balancer import balancer
 from harness.livekit.client import LiveKitClient, python_client
 from harness.livekit.raw_client import joined, receive, send
 from harness.livekit.scenarios import ROOM, join, livekit_url, ours
-from harness.node import RunningNode, running_node
-from harness.offers import CODECS, media, offer
-from harness.silent_publishers import silent_publishers
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.processes.node import RunningNode, running_node
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.doors.livekit import subscriptions
 from palaver.doors.livekit.devices import START_BITRATE
 from palaver.doors.livekit.ids import participant_sid, producer_of

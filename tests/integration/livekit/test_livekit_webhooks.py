@@ -9,18 +9,18 @@ from pathlib import Path
 import pytest
 from aiohttp import web
 
-from harness.cluster import process_cluster
-from harness.encoder import encoder
+from harness.apps.web_app import serve_application
+from harness.apps.webhook_receiver import webhook_receiver
+from harness.clients.raw_client import CALL_EVENTS, connected_client, joined_client
 from harness.livekit.client import python_client
 from harness.livekit.server_sdks import SERVER_SDKS, with_each_sdk
-from harness.node import running_node
-from harness.raw_client import CALL_EVENTS, connected_client, joined_client
-from harness.settings import KEY_ID, SECRET
-from harness.video_measurements import NATIVE
-from harness.waiting import TIMEOUT_SECONDS, wait_until
-from harness.web_app import serve_application
-from harness.webhook_receiver import webhook_receiver
-from harness.whip import endpoint_url
+from harness.processes.cluster import process_cluster
+from harness.processes.node import running_node
+from harness.processes.settings import KEY_ID, SECRET
+from harness.rtc.encoder import encoder
+from harness.rtc.video_measurements import NATIVE
+from harness.rtc.whip import endpoint_url
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.server import make_token
 
 

@@ -6,7 +6,7 @@ import asyncio
 
 from aiortc import RTCRtpReceiver, RTCSessionDescription
 
-from harness.media import Peer, connected_peers, send_video
+from harness.rtc.media import Peer, connected_peers, send_video
 from palaver.rtc.patterns import TestPicture
 
 

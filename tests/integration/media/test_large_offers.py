@@ -9,13 +9,13 @@ from contextlib import closing, suppress
 
 import pytest
 
+from harness.clients.silent_publishers import silent_publishers
+from harness.inputs.offers import media, offer, section_summaries
 from harness.livekit.raw_client import joined, receive, send
-from harness.media import media_node
-from harness.node import running_node
-from harness.offers import media, offer, section_summaries
-from harness.scripted_connection import ScriptedConnection
-from harness.silent_publishers import silent_publishers
-from harness.suites import seeds
+from harness.processes.node import running_node
+from harness.rtc.media import media_node
+from harness.rtc.scripted_connection import ScriptedConnection
+from harness.suite.suites import seeds
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.errors import ExceededLimit
 from palaver.signaling.ports import BadSdp, SfuTransportId
@@ -27,7 +27,7 @@ RANDOM_LINES = re.compile(
 
 @pytest.fixture(autouse=True)
 def native_engine(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("harness.media.ENGINE", "native")
+    monkeypatch.setattr("harness.rtc.media.ENGINE", "native")
 
 
 def handle(peer: str, room: str = "meeting") -> SfuTransportId:

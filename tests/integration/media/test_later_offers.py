@@ -6,9 +6,9 @@ import re
 
 import pytest
 
-from harness.media import LOOPBACK, RecordedMediaEvents
-from harness.offers import data_channel, media, offer, section_summaries
-from harness.remote_media_node import host_media, remote_media_node
+from harness.inputs.offers import data_channel, media, offer, section_summaries
+from harness.rtc.media import LOOPBACK, RecordedMediaEvents
+from harness.simulation.remote_media_node import host_media, remote_media_node
 from palaver.media.native import NativeMediaNode
 from palaver.signaling.ports import BadSdp, SfuTransportId
 

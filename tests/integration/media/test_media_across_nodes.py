@@ -15,19 +15,19 @@ import av
 import numpy as np
 import pytest
 
-from harness.cluster import ClusterNode
-from harness.encoder import encoder
-from harness.host_cluster import host_cluster
-from harness.host_network import needs_hosts
 from harness.livekit.balancer import balancer
 from harness.livekit.client import LiveKitClient, python_client
-from harness.media import Sink
-from harness.media_room import subscribe_and_wait
-from harness.settings import KEY_ID, SECRET
-from harness.spanning_rooms import FPS, exchange_video, media_nodes, room_in_regions, wait_for_video
-from harness.video_measurements import NATIVE, ROOM, joined_client, without_congestion, without_ice_timeout
-from harness.waiting import poll_until, wait_until
-from harness.whip import Player, endpoint_url, player
+from harness.networks.host_cluster import host_cluster
+from harness.networks.host_network import needs_hosts
+from harness.processes.cluster import ClusterNode
+from harness.processes.settings import KEY_ID, SECRET
+from harness.rtc.encoder import encoder
+from harness.rtc.media import Sink
+from harness.rtc.media_room import subscribe_and_wait
+from harness.rtc.spanning_rooms import FPS, exchange_video, media_nodes, room_in_regions, wait_for_video
+from harness.rtc.video_measurements import NATIVE, ROOM, joined_client, without_congestion, without_ice_timeout
+from harness.rtc.whip import Player, endpoint_url, player
+from harness.suite.waiting import poll_until, wait_until
 from palaver.auth.tokens import mint
 from palaver.client import Client, Event
 from palaver.rtc.patterns import TestPicture, TestTone, read_number

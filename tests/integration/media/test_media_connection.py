@@ -7,8 +7,8 @@ import random
 
 import pytest
 
-from harness.media import LOOPBACK, count_decoders, no_tasks_left, open_sockets
-from harness.waiting import wait_until
+from harness.rtc.media import LOOPBACK, count_decoders, no_tasks_left, open_sockets
+from harness.suite.waiting import wait_until
 from palaver.rtc import apply_description, close_connection, peer_connection
 from palaver.rtc.patterns import TestPicture, TestTone
 from palaver.sdp import Description

@@ -7,9 +7,9 @@ import logging
 
 import pytest
 
-from harness.media_room import room_with_clients, subscribe_and_wait
-from harness.node import running_node
-from harness.waiting import wait_until
+from harness.processes.node import running_node
+from harness.rtc.media_room import room_with_clients, subscribe_and_wait
+from harness.suite.waiting import wait_until
 from palaver.rtc.patterns import TestTone
 
 

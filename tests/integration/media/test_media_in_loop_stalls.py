@@ -10,14 +10,14 @@ from pathlib import Path
 
 import pytest
 
-from harness.barrier import catch_up
-from harness.cluster import ProcessCluster, process_cluster
-from harness.loop_stall import LoopStall
-from harness.media import Sink
-from harness.media_room import subscribe_and_wait
-from harness.spanning_rooms import media_nodes
-from harness.video_measurements import NATIVE, ROOM, joined_client, without_ice_timeout
-from harness.waiting import wait_until
+from harness.clients.barrier import catch_up
+from harness.processes.cluster import ProcessCluster, process_cluster
+from harness.processes.loop_stall import LoopStall
+from harness.rtc.media import Sink
+from harness.rtc.media_room import subscribe_and_wait
+from harness.rtc.spanning_rooms import media_nodes
+from harness.rtc.video_measurements import NATIVE, ROOM, joined_client, without_ice_timeout
+from harness.suite.waiting import wait_until
 from palaver.client import Client
 from palaver.rtc.patterns import TestTone
 

@@ -12,9 +12,9 @@ import pytest
 from aioice import stun
 from aiortc import RTCDataChannel, rtcsctptransport
 
-from harness import media
-from harness.media import LOOPBACK, Peer, RecordedMediaEvents, connected_peers, framed_ice_check
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.rtc import media
+from harness.rtc.media import LOOPBACK, Peer, RecordedMediaEvents, connected_peers, framed_ice_check
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.media import native
 from palaver.rtc.patterns import TestTone
 

@@ -9,9 +9,9 @@ import pytest
 from aiortc import RTCSessionDescription
 from aiortc.rtp import RtcpByePacket
 
-from harness import media
-from harness.counters import Above, assert_counters
-from harness.media import (
+from harness.processes.counters import Above, assert_counters
+from harness.rtc import media
+from harness.rtc.media import (
     LOOPBACK,
     Peer,
     RecordedMediaEvents,
@@ -21,8 +21,8 @@ from harness.media import (
     send_video,
     wait_until_connected,
 )
-from harness.suites import for_release
-from harness.waiting import wait_until
+from harness.suite.suites import for_release
+from harness.suite.waiting import wait_until
 from palaver.media.embedded import EmbeddedMediaNode
 from palaver.rtc import peer_connection
 from palaver.rtc.patterns import TestPicture, TestTone, read_number

@@ -7,11 +7,11 @@ import re
 import pytest
 from aiortc import RTCRtpSender, RTCRtpTransceiver
 
-from harness.counters import assert_counters
-from harness.media import LOOPBACK, Peer, RecordedMediaEvents, connected_peers, media_node, wait_until_connected
-from harness.node import running_node
-from harness.offers import TRANSPORT, data_channel, media, offer, section_summaries
-from harness.waiting import wait_until
+from harness.inputs.offers import TRANSPORT, data_channel, media, offer, section_summaries
+from harness.processes.counters import assert_counters
+from harness.processes.node import running_node
+from harness.rtc.media import LOOPBACK, Peer, RecordedMediaEvents, connected_peers, media_node, wait_until_connected
+from harness.suite.waiting import wait_until
 from palaver.client import RequestRefused, connect
 from palaver.rtc.patterns import TestPicture, TestTone
 from palaver.signaling.ports import CodecUnsupported, Direction, SfuTransportId
@@ -52,7 +52,7 @@ async def test_media_node_sdp_answer_accepts_or_rejects_each_section_in_offer_or
 async def test_h264_is_negotiated_in_a_profile_that_every_decoder_has(
     profiles: list[str], expected: list[str], direction: Direction, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("harness.media.ENGINE", "native")
+    monkeypatch.setattr("harness.rtc.media.ENGINE", "native")
     types = {str(102 + number): profile for number, profile in enumerate(profiles)}
     video = media("H264", f"a={direction}only", *(f"a=rtpmap:{type} H264/90000" for type in [*types][1:]))
     video[0] = video[0].removesuffix("102") + " ".join(types)
@@ -70,7 +70,7 @@ async def test_h264_is_negotiated_in_a_profile_that_every_decoder_has(
 async def test_sections_with_different_h264_profiles_are_answered_with_their_own_payload_types(
     direction: Direction, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("harness.media.ENGINE", "native")
+    monkeypatch.setattr("harness.rtc.media.ENGINE", "native")
     profiles = {"108": "42001f", "102": "42e01f", "127": "4d0032", "97": "640c1f"}
     sections = [
         [
@@ -94,7 +94,7 @@ async def test_h264_is_forwarded_between_sections_with_different_profiles(monkey
         transceiver.setCodecPreferences([each for each in codecs if each.parameters.get("profile-level-id") == profile])
         return transceiver
 
-    monkeypatch.setattr("harness.media.ENGINE", "native")
+    monkeypatch.setattr("harness.rtc.media.ENGINE", "native")
     async with connected_peers("alice", "bob") as (node, (alice, bob)):
         cameras = {}
         for sent, received in ("42001f", "42e01f"), ("42e01f", "42001f"):

@@ -12,9 +12,9 @@ from collections.abc import AsyncIterator
 
 from aiortc import RTCRtpSender, RTCRtpTransceiver
 
-from harness.counters import assert_counters
-from harness.media import LOOPBACK, Peer, RecordedMediaEvents, send_video
-from harness.waiting import wait_until
+from harness.processes.counters import assert_counters
+from harness.rtc.media import LOOPBACK, Peer, RecordedMediaEvents, send_video
+from harness.suite.waiting import wait_until
 from palaver.media.native import NativeMediaNode
 from palaver.rooms.tracks import BACKUP_SUFFIX
 from palaver.rtc.patterns import TestPicture, TestTone

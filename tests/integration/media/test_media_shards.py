@@ -14,8 +14,8 @@ from collections.abc import AsyncIterator, Callable
 import pytest
 from aioice import stun
 
-from harness.media import LOOPBACK, Peer, RecordedMediaEvents, Sink, framed_ice_check
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.rtc.media import LOOPBACK, Peer, RecordedMediaEvents, Sink, framed_ice_check
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.media import shards
 from palaver.media.native import NativeMediaNode
 from palaver.rtc.patterns import TestPicture, TestTone

@@ -6,11 +6,11 @@ import asyncio
 from contextlib import AsyncExitStack
 from pathlib import Path
 
-from harness.cluster import process_cluster
-from harness.nats import also_over_nats_for_release
-from harness.video_measurements import NATIVE
-from harness.waiting import poll_until, wait_until
-from harness.whip import ENCODER, ask, endpoint_url
+from harness.processes.cluster import process_cluster
+from harness.rtc.video_measurements import NATIVE
+from harness.rtc.whip import ENCODER, ask, endpoint_url
+from harness.services.nats import also_over_nats_for_release
+from harness.suite.waiting import poll_until, wait_until
 from palaver.client import connect
 
 LOCATIONS = {"a": ("eu", "1"), "b": ("eu", "2"), "c": ("us", "1")}

@@ -14,13 +14,12 @@ from typing import Any
 
 import pytest
 
-from harness.barrier import catch_up
-from harness.failover_calls import call_over_media_servers, room_on_loopback, select_media_node
-from harness.media import LOOPBACK, Sink
-from harness.nats import also_over_nats_for_release
-from harness.operator import ADMIN_SETTINGS, ask
-from harness.process import serving_process
-from harness.video_measurements import (
+from harness.clients.barrier import catch_up
+from harness.clients.operator import ADMIN_SETTINGS, ask
+from harness.histories.failover_calls import call_over_media_servers, room_on_loopback, select_media_node
+from harness.processes.process import serving_process
+from harness.rtc.media import LOOPBACK, Sink
+from harness.rtc.video_measurements import (
     NATIVE,
     ROOM,
     joined_client,
@@ -30,7 +29,8 @@ from harness.video_measurements import (
     send_video,
     without_ice_timeout,
 )
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.services.nats import also_over_nats_for_release
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import Event, connect
 from palaver.rtc.patterns import TestPicture
 

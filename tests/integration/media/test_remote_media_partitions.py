@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from harness.failover_calls import calls_on_both_sides, owners, room_on_hosts
-from harness.host_network import needs_hosts
-from harness.video_measurements import media_node_of, send_numbered_video, send_video, without_ice_timeout
-from harness.waiting import poll_until
+from harness.histories.failover_calls import calls_on_both_sides, owners, room_on_hosts
+from harness.networks.host_network import needs_hosts
+from harness.rtc.video_measurements import media_node_of, send_numbered_video, send_video, without_ice_timeout
+from harness.suite.waiting import poll_until
 
 pytestmark = [pytest.mark.timeout(180), needs_hosts(), pytest.mark.default_timeouts]
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from aiortc import RTCPeerConnection, RTCSessionDescription
 
-from harness.barrier import catch_up
-from harness.media import LOOPBACK, Sink, wait_until_connected
-from harness.media_room import room_with_clients
+from harness.clients.barrier import catch_up
+from harness.rtc.media import LOOPBACK, Sink, wait_until_connected
+from harness.rtc.media_room import room_with_clients
 from palaver.client import Client
 from palaver.rtc import peer_connection
 from palaver.rtc.patterns import TestPicture

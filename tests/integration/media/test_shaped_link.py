@@ -8,9 +8,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from harness import shaped_link
-from harness.host_network import HostNetwork, needs_hosts
-from harness.shaped_link import ShapedLink
+from harness.networks import shaped_link
+from harness.networks.host_network import HostNetwork, needs_hosts
+from harness.networks.shaped_link import ShapedLink
 
 pytestmark = [
     needs_hosts(),

@@ -14,16 +14,16 @@ import pytest
 from aioice import Connection, stun
 from msgspec.structs import replace
 
-from harness.barrier import catch_up
-from harness.doctor import doctor
-from harness.formation import wait_until_formed
-from harness.media import LOOPBACK, Sink
-from harness.node import running_node
-from harness.operator import ADMIN_TOKEN
-from harness.raw_client import joined_client
-from harness.settings import node_settings
-from harness.waiting import wait_until
-from harness.whip import ENCODER, PLAYER, WHIP_ENABLED, ask, endpoint_url
+from harness.clients.barrier import catch_up
+from harness.clients.operator import ADMIN_TOKEN
+from harness.clients.raw_client import joined_client
+from harness.inputs.doctor import doctor
+from harness.processes.formation import wait_until_formed
+from harness.processes.node import running_node
+from harness.processes.settings import node_settings
+from harness.rtc.media import LOOPBACK, Sink
+from harness.rtc.whip import ENCODER, PLAYER, WHIP_ENABLED, ask, endpoint_url
+from harness.suite.waiting import wait_until
 from palaver.cli.local_node import store_connection_info
 from palaver.client import TestTone, connect
 

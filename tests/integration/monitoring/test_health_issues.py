@@ -21,20 +21,20 @@ import pytest
 import trustme
 from aiohttp import WSServerHandshakeError
 
-from harness import tls
-from harness.alerts import RULES, firing_alerts, needs_promtool
-from harness.cluster import kill_together
-from harness.counters import assert_metrics
-from harness.doctor import doctor
-from harness.node import RunningNode, running_node
-from harness.old_records import session_ends, store_entries
-from harness.operator import ADMIN_TOKEN
-from harness.overload import overloaded
-from harness.process import serving_process
-from harness.raw_client import connected_client, joined_client
-from harness.settings import KEY_ID, SECRET, node_settings
-from harness.unreachable_addresses import UNUSED_ADDRESS
-from harness.waiting import wait_until
+from harness.clients.operator import ADMIN_TOKEN
+from harness.clients.raw_client import connected_client, joined_client
+from harness.deployment.alerts import RULES, firing_alerts, needs_promtool
+from harness.inputs.doctor import doctor
+from harness.inputs.old_records import session_ends, store_entries
+from harness.networks.unreachable_addresses import UNUSED_ADDRESS
+from harness.processes.cluster import kill_together
+from harness.processes.counters import assert_metrics
+from harness.processes.node import RunningNode, running_node
+from harness.processes.overload import overloaded
+from harness.processes.process import serving_process
+from harness.processes.settings import KEY_ID, SECRET, node_settings
+from harness.services import tls
+from harness.suite.waiting import wait_until
 from palaver.auth.tokens import mint
 from palaver.cli.local_node import store_connection_info
 from palaver.client import connect

@@ -6,11 +6,11 @@ import signal
 import threading
 from pathlib import Path
 
-from harness.node import running_node
-from harness.operator import ADMIN_TOKEN, metrics
-from harness.process import serving_process
-from harness.raw_client import joined_client
-from harness.waiting import poll_until, wait_until
+from harness.clients.operator import ADMIN_TOKEN, metrics
+from harness.clients.raw_client import joined_client
+from harness.processes.node import running_node
+from harness.processes.process import serving_process
+from harness.suite.waiting import poll_until, wait_until
 from palaver.sharing import wire
 
 

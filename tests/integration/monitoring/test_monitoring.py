@@ -9,12 +9,12 @@ from pathlib import Path
 
 import pytest
 
-from harness.alerts import RULES, needs_promtool
-from harness.alerts import promtool as run_promtool
-from harness.counters import Above, assert_metrics
-from harness.node import running_node
-from harness.settings import KEY_ID
-from harness.unreachable_addresses import UNUSED_ADDRESS
+from harness.deployment.alerts import RULES, needs_promtool
+from harness.deployment.alerts import promtool as run_promtool
+from harness.networks.unreachable_addresses import UNUSED_ADDRESS
+from harness.processes.counters import Above, assert_metrics
+from harness.processes.node import running_node
+from harness.processes.settings import KEY_ID
 from palaver import pytest_plugin
 from palaver.client import Client
 

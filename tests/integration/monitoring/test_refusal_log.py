@@ -9,10 +9,10 @@ from unittest.mock import ANY
 import aiohttp
 import pytest
 
-from harness.node import RunningNode, running_node
-from harness.operator import ADMIN_TOKEN
-from harness.raw_client import connected_client, joined_client
-from harness.settings import KEY_ID, SECRET
+from harness.clients.operator import ADMIN_TOKEN
+from harness.clients.raw_client import connected_client, joined_client
+from harness.processes.node import RunningNode, running_node
+from harness.processes.settings import KEY_ID, SECRET
 from integration.cluster.test_cluster_admin_api import three_nodes
 from palaver.auth.tokens import mint
 

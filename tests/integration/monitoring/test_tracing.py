@@ -12,12 +12,12 @@ from aiohttp import web
 from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest
 from opentelemetry.proto.trace.v1.trace_pb2 import Span
 
-from harness.counters import Above, assert_metrics
-from harness.node import running_node
-from harness.raw_client import joined_client
-from harness.unreachable_addresses import UNUSED_ADDRESS
-from harness.waiting import TIMEOUT_SECONDS
-from harness.web_app import serve_application
+from harness.apps.web_app import serve_application
+from harness.clients.raw_client import joined_client
+from harness.networks.unreachable_addresses import UNUSED_ADDRESS
+from harness.processes.counters import Above, assert_metrics
+from harness.processes.node import running_node
+from harness.suite.waiting import TIMEOUT_SECONDS
 from palaver.client import Client
 from palaver.observe.opentelemetry import SHUTDOWN_THREAD
 

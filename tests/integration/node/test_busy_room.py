@@ -8,9 +8,9 @@ import json
 import aiohttp
 import pytest
 
-from harness.node import RunningNode, running_node
-from harness.raw_client import joined_client
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.clients.raw_client import joined_client
+from harness.processes.node import RunningNode, running_node
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import connect, session
 from palaver.rooms import turns
 from palaver.signaling import message_handler

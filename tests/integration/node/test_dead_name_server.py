@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from harness.process import serving_process
+from harness.processes.process import serving_process
 
 AWAY = """
 import socket, time

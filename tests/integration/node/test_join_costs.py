@@ -7,9 +7,9 @@ import weakref
 from contextlib import AsyncExitStack
 from pathlib import Path
 
-from harness.cycles import ROOM_CLASSES, no_reference_cycles
-from harness.node import running_node
-from harness.waiting import wait_until
+from harness.processes.node import running_node
+from harness.simulation.cycles import ROOM_CLASSES, no_reference_cycles
+from harness.suite.waiting import wait_until
 from palaver.client import connect
 
 

@@ -7,10 +7,10 @@ import os
 import resource
 from pathlib import Path
 
-from harness.counters import Above, assert_counters
-from harness.operator import operator_of
-from harness.process import NodeProcess, serving_process
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.clients.operator import operator_of
+from harness.processes.counters import Above, assert_counters
+from harness.processes.process import NodeProcess, serving_process
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import connect
 from palaver.net.acceptor import RESERVED_DESCRIPTORS
 from unit.gateway.raw_websocket import request

@@ -16,11 +16,11 @@ from pathlib import Path
 
 import pytest
 
-from harness.failing_disk import FailingDisk
-from harness.operator import ADMIN_SETTINGS, Operator, operator_of
-from harness.process import NodeProcess, serving_process, write_settings
-from harness.suites import for_release
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.clients.operator import ADMIN_SETTINGS, Operator, operator_of
+from harness.processes.failing_disk import FailingDisk
+from harness.processes.process import NodeProcess, serving_process, write_settings
+from harness.suite.suites import for_release
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import Client, connect
 from palaver.errors import StartError
 from palaver.ledger import SqliteBanStorage

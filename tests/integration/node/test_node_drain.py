@@ -9,9 +9,9 @@ from contextlib import AsyncExitStack, asynccontextmanager
 import pytest
 from aiohttp import WSMsgType
 
-from harness.node import RunningNode, running_node
-from harness.raw_client import RawClient, connected_client, joined_client
-from harness.waiting import TIMEOUT_SECONDS
+from harness.clients.raw_client import RawClient, connected_client, joined_client
+from harness.processes.node import RunningNode, running_node
+from harness.suite.waiting import TIMEOUT_SECONDS
 from palaver.protocol.errors import ProtocolError
 from unit.gateway.raw_websocket import ask, request
 

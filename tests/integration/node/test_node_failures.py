@@ -12,11 +12,11 @@ from typing import Any
 
 import pytest
 
-from harness.node import running_node
-from harness.operator import ADMIN_TOKEN
-from harness.raw_client import connected_client
-from harness.settings import node_settings
-from harness.waiting import wait_until
+from harness.clients.operator import ADMIN_TOKEN
+from harness.clients.raw_client import connected_client
+from harness.processes.node import running_node
+from harness.processes.settings import node_settings
+from harness.suite.waiting import wait_until
 from palaver.errors import StartError
 from palaver.node import SignalingNode
 from palaver.node.load_sampler import LoadSampler

@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from harness.node import running_node
+from harness.processes.node import running_node
 
 pytestmark = pytest.mark.uvloop
 

@@ -12,11 +12,11 @@ import aiohttp
 import msgspec
 import pytest
 
-from harness.manual import ROOT
-from harness.node import RunningNode, running_node
-from harness.offers import media, offer
-from harness.raw_client import connected_client
-from harness.waiting import TIMEOUT_SECONDS
+from harness.clients.raw_client import connected_client
+from harness.inputs.offers import media, offer
+from harness.processes.node import RunningNode, running_node
+from harness.programs.manual import ROOT
+from harness.suite.waiting import TIMEOUT_SECONDS
 
 SDP = "v=0\r\no=- 0 0 IN IP4 127.0.0.1\r\ns=-\r\nt=0 0\r\nm=audio 9 UDP/TLS/RTP/SAVPF 111\r\n"
 GUIDE = (ROOT / "docs/writing-a-client.md").read_text("utf-8")

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from harness.node import running_node
-from harness.settings import node_settings
-from harness.unreachable_addresses import UNUSED_ADDRESS
+from harness.networks.unreachable_addresses import UNUSED_ADDRESS
+from harness.processes.node import running_node
+from harness.processes.settings import node_settings
 from palaver.core import KeyManager
 from palaver.settings import Settings
 

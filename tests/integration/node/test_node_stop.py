@@ -9,8 +9,8 @@ from collections.abc import Callable
 
 import pytest
 
-from harness import skipping_event_loop
-from harness.node import RunningNode, running_node
+from harness.processes.node import RunningNode, running_node
+from harness.simulation import skipping_event_loop
 from palaver.gateway.client_gateway import LAST_CLOSE_SECONDS
 from palaver.node import QUICK_CLOSE_SECONDS
 from unit.gateway.raw_websocket import RawWebSocket, close_frame

@@ -14,14 +14,14 @@ import pytest
 import trustme
 from aiohttp import web
 
-from harness.doctor import VALID_SETTINGS, doctor
-from harness.node import running_node
-from harness.operator import ADMIN_TOKEN, ask
-from harness.process import serving_process
-from harness.settings import KEY_ID, SECRET
-from harness.tinyproxy import OUTSIDE_HOST, Tinyproxy, needs_tinyproxy, tinyproxy
-from harness.tls import certificate, trusting
-from harness.waiting import wait_until
+from harness.clients.operator import ADMIN_TOKEN, ask
+from harness.inputs.doctor import VALID_SETTINGS, doctor
+from harness.processes.node import running_node
+from harness.processes.process import serving_process
+from harness.processes.settings import KEY_ID, SECRET
+from harness.services.tinyproxy import OUTSIDE_HOST, Tinyproxy, needs_tinyproxy, tinyproxy
+from harness.services.tls import certificate, trusting
+from harness.suite.waiting import wait_until
 from palaver.client import ConnectionLost, connect
 from palaver.net.http_client import HttpClient
 from palaver.net.outgoing import RequestFailed

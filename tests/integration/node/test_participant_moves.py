@@ -10,15 +10,15 @@ import pytest
 from livekit.protocol.room import MoveParticipantRequest, UpdateSubscriptionsRequest
 from livekit.protocol.rtc import LeaveRequest
 
+from harness.clients.operator import ADMIN_TOKEN
+from harness.clients.raw_client import joined_client
 from harness.livekit.raw_client import joined, receive
 from harness.livekit.server_api import call_api, owner_and_other, server_token, two_nodes
-from harness.media import LOOPBACK, Sink
-from harness.node import RunningNode, running_node
-from harness.operator import ADMIN_TOKEN
-from harness.raw_client import joined_client
-from harness.settings import KEY_ID, SECRET
-from harness.waiting import wait_until
-from harness.whip import ENCODER, PLAYER, ask, endpoint_url
+from harness.processes.node import RunningNode, running_node
+from harness.processes.settings import KEY_ID, SECRET
+from harness.rtc.media import LOOPBACK, Sink
+from harness.rtc.whip import ENCODER, PLAYER, ask, endpoint_url
+from harness.suite.waiting import wait_until
 from palaver.client import connect
 from palaver.client.subscription import Subscription
 from palaver.rtc.patterns import TestTone

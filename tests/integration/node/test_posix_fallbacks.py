@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from harness.settings import KEY_ID, SECRET
+from harness.processes.settings import KEY_ID, SECRET
 
 TESTS = Path(__file__).resolve().parents[2]
 COUNT_EVENTFDS = """
@@ -27,7 +27,7 @@ FAILOVER = (
 
 
 def run_python(*arguments: str, folder: Path = TESTS) -> subprocess.CompletedProcess[str]:
-    environment = os.environ | {"PYTHONPATH": str(TESTS / "harness/posix_only")}
+    environment = os.environ | {"PYTHONPATH": str(TESTS / "harness/processes/posix_only")}
     return subprocess.run([sys.executable, *arguments], cwd=folder, env=environment, capture_output=True, text=True)
 
 

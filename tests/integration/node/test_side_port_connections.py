@@ -15,12 +15,12 @@ from typing import NamedTuple
 import pytest
 from msgspec.structs import replace
 
-from harness.delays import without_delays
-from harness.event_reader import event_stream
-from harness.node import running_node
-from harness.operator import ADMIN_TOKEN, ask
-from harness.process import NodeProcess, serving_process
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.clients.event_reader import event_stream
+from harness.clients.operator import ADMIN_TOKEN, ask
+from harness.processes.node import running_node
+from harness.processes.process import NodeProcess, serving_process
+from harness.suite.delays import without_delays
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import connect
 from palaver.http import connections
 from palaver.net.acceptor import RESERVED_DESCRIPTORS

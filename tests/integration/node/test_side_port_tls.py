@@ -11,10 +11,10 @@ import aiohttp
 import pytest
 import trustme
 
-from harness.node import RunningNode, running_node
-from harness.raw_client import connected_client
-from harness.tls import certificate, trusting
-from harness.waiting import TIMEOUT_SECONDS
+from harness.clients.raw_client import connected_client
+from harness.processes.node import RunningNode, running_node
+from harness.services.tls import certificate, trusting
+from harness.suite.waiting import TIMEOUT_SECONDS
 from palaver.cli.local_node import CONNECTION_FILE, LocalNodeClient, NodeError, find_admin_node, store_connection_info
 from palaver.errors import SettingsError
 from palaver.settings.tls import read_certificate

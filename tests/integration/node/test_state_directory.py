@@ -11,10 +11,10 @@ from pathlib import Path
 
 import pytest
 
-from harness.doctor import DoctorSetup, doctor_process
-from harness.operator import ADMIN_SETTINGS
-from harness.process import serving_process
-from harness.suites import for_release
+from harness.clients.operator import ADMIN_SETTINGS
+from harness.inputs.doctor import DoctorSetup, doctor_process
+from harness.processes.process import serving_process
+from harness.suite.suites import for_release
 
 CLUSTER = ("--set", "cluster.enabled=true", "--gossip-port", "0")
 WITHOUT_RIGHTS = ("setpriv", "--bounding-set", "-dac_override,-dac_read_search,-fowner")

@@ -14,8 +14,8 @@ from pathlib import Path
 
 import pytest
 
-from harness.process import write_settings
-from harness.waiting import TIMEOUT_SECONDS
+from harness.processes.process import write_settings
+from harness.suite.waiting import TIMEOUT_SECONDS
 
 CONTAINER = ("unshare", "--pid", "--fork", "--mount-proc", "--kill-child")
 

@@ -18,13 +18,13 @@ import pytest
 import trustme
 from livekit import api
 
-from harness.cluster import ClusterNode, ProcessCluster, process_cluster
-from harness.media import LOOPBACK, Reports
-from harness.node import running_node
-from harness.settings import KEY_ID, SECRET
-from harness.tls import certificate, trusting
-from harness.video_measurements import NATIVE
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.processes.cluster import ClusterNode, ProcessCluster, process_cluster
+from harness.processes.node import running_node
+from harness.processes.settings import KEY_ID, SECRET
+from harness.rtc.media import LOOPBACK, Reports
+from harness.rtc.video_measurements import NATIVE
+from harness.services.tls import certificate, trusting
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.cli.record import node_tls_contexts
 from palaver.client import Client, ConnectionLost, RoomRecorder, TestTone, connect
 from palaver.features.recording.feature import Recordings

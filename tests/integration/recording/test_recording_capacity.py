@@ -8,12 +8,12 @@ import av
 import pytest
 from livekit import api
 
+from harness.clients.operator import ADMIN_TOKEN
+from harness.clients.raw_client import joined_client
 from harness.livekit.server_api import call_api, server_token
-from harness.media import LOOPBACK
-from harness.node import RunningNode, running_node
-from harness.operator import ADMIN_TOKEN
-from harness.raw_client import joined_client
-from harness.waiting import wait_until
+from harness.processes.node import RunningNode, running_node
+from harness.rtc.media import LOOPBACK
+from harness.suite.waiting import wait_until
 from palaver.client import TestPicture, TestTone, connect
 from palaver.node import load_sampler
 from palaver.node.health_checks import check_recording

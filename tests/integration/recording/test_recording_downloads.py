@@ -13,11 +13,11 @@ from urllib.parse import urlencode
 import pytest
 from msgspec.structs import replace
 
-from harness.entrances import Response, exchange, http_request, raw_connection
-from harness.node import RunningNode, running_node
-from harness.operator import ADMIN_TOKEN
-from harness.raw_client import connected_client
-from harness.waiting import wait_until
+from harness.clients.entrances import Response, exchange, http_request, raw_connection
+from harness.clients.operator import ADMIN_TOKEN
+from harness.clients.raw_client import connected_client
+from harness.processes.node import RunningNode, running_node
+from harness.suite.waiting import wait_until
 from palaver.doors import adapters
 from palaver.protocol.mixes import Mix, Mp4Options, RecordedObject, RecordingPart
 from palaver.recording import part_folder

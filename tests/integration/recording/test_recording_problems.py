@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from harness.media import LOOPBACK
-from harness.node import running_node
-from harness.operator import ADMIN_TOKEN
-from harness.settings import node_settings
-from harness.waiting import wait_until
+from harness.clients.operator import ADMIN_TOKEN
+from harness.processes.node import running_node
+from harness.processes.settings import node_settings
+from harness.rtc.media import LOOPBACK
+from harness.suite.waiting import wait_until
 from palaver.client import TestTone, connect
 from palaver.doctor.check_target import CheckTarget
 from palaver.doctor.check_target import RunningNode as DiagnosedNode

@@ -11,12 +11,12 @@ from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 from livekit import api
 
-from harness.host_cluster import HostNode, host_cluster
-from harness.host_network import needs_hosts
-from harness.mp4 import Mp4
-from harness.object_store import ACCESS_KEY, BUCKET, SECRET_KEY, ObjectStore, needs_store
-from harness.settings import KEY_ID, SECRET
-from harness.waiting import wait_until
+from harness.networks.host_cluster import HostNode, host_cluster
+from harness.networks.host_network import needs_hosts
+from harness.processes.settings import KEY_ID, SECRET
+from harness.rtc.mp4 import Mp4
+from harness.services.object_store import ACCESS_KEY, BUCKET, SECRET_KEY, ObjectStore, needs_store
+from harness.suite.waiting import wait_until
 from palaver.client import TestTone, connect
 
 pytestmark = [pytest.mark.default_timeouts, pytest.mark.measured_gaps(seconds=1)]

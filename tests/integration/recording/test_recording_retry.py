@@ -3,8 +3,8 @@
 import json
 from pathlib import Path
 
-from harness.cluster import process_cluster
-from harness.waiting import poll_until
+from harness.processes.cluster import process_cluster
+from harness.suite.waiting import poll_until
 from palaver.protocol.mixes import Mix, Mp4Options, RecordingPart
 from palaver.recording import part_folder
 

@@ -19,16 +19,16 @@ import pytest
 from aiohttp import web
 from livekit import api
 
-from harness.doctor import VALID_SETTINGS, doctor
+from harness.apps.web_app import serve_application
+from harness.clients.operator import ADMIN_TOKEN
+from harness.inputs.doctor import VALID_SETTINGS, doctor
 from harness.livekit.server_sdks import http_url
-from harness.media import LOOPBACK
-from harness.mp4 import encoded_tone
-from harness.node import RunningNode, running_node
-from harness.object_store import ACCESS_KEY, BUCKET, SECRET_KEY, WRITER_KEY, ObjectStore, needs_store
-from harness.operator import ADMIN_TOKEN
-from harness.settings import KEY_ID, SECRET, node_settings
-from harness.waiting import wait_until
-from harness.web_app import serve_application
+from harness.processes.node import RunningNode, running_node
+from harness.processes.settings import KEY_ID, SECRET, node_settings
+from harness.rtc.media import LOOPBACK
+from harness.rtc.mp4 import encoded_tone
+from harness.services.object_store import ACCESS_KEY, BUCKET, SECRET_KEY, WRITER_KEY, ObjectStore, needs_store
+from harness.suite.waiting import wait_until
 from palaver.client import Client, TestTone, connect
 from palaver.protocol.mixes import Mix, Mp4Options, RecordingPart
 from palaver.protocol.object_store import S3Store

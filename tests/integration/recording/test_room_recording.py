@@ -19,17 +19,17 @@ import pytest
 from aiortc import RTCPeerConnection, RTCRtpReceiver, RTCRtpSender, RTCRtpTransceiver
 from aiortc.rtp import RtpPacket
 
-from harness.cluster import ClusterNode, process_cluster
-from harness.failing_disk import FailingDisk
-from harness.host_cluster import HostNode, host_cluster
-from harness.host_network import needs_hosts
-from harness.media import LOOPBACK, Reports, no_tasks_left
-from harness.node import RunningNode, running_node
-from harness.operator import ADMIN_TOKEN
-from harness.process import serving_process
-from harness.suites import for_release
-from harness.video_measurements import NATIVE
-from harness.waiting import poll_until, wait_until
+from harness.clients.operator import ADMIN_TOKEN
+from harness.networks.host_cluster import HostNode, host_cluster
+from harness.networks.host_network import needs_hosts
+from harness.processes.cluster import ClusterNode, process_cluster
+from harness.processes.failing_disk import FailingDisk
+from harness.processes.node import RunningNode, running_node
+from harness.processes.process import serving_process
+from harness.rtc.media import LOOPBACK, Reports, no_tasks_left
+from harness.rtc.video_measurements import NATIVE
+from harness.suite.suites import for_release
+from harness.suite.waiting import poll_until, wait_until
 from palaver.client import Client, Event, connect
 from palaver.client.recording import RecordingError
 from palaver.protocol.close_codes import CloseCode
@@ -548,7 +548,7 @@ async def test_recording_continues_when_its_room_moves_away_from_a_draining_or_f
             assert (alice.room.recorded, ends) == (True, [])
 
 
-@pytest.mark.release  # unit/signaling/test_recordings.py has a recording through a partition
+@pytest.mark.release  # unit/features/recording/test_recordings.py has a recording through a partition
 @pytest.mark.default_timeouts
 @needs_hosts()
 async def test_recording_continues_during_and_after_a_partition(tmp_path: Path) -> None:
@@ -642,7 +642,7 @@ async def test_stale_recorder_that_shuts_down_does_not_end_the_recording_of_its_
             assert (alice.room.recorded, ends) == (True, [])
 
 
-@pytest.mark.release  # unit/signaling/test_recordings.py has the event, and another test here a full disk
+@pytest.mark.release  # unit/features/recording/test_recordings.py has the event, and another test here a full disk
 async def test_participants_get_the_reason_why_a_recording_ended(tmp_path: Path, failing_disk_library: Path) -> None:
     disk = FailingDisk.make(failing_disk_library, tmp_path / "calls", tmp_path / "disk")
     flags = ("--set", "media.embedded=true", "--set", "media.addresses=127.0.0.1")

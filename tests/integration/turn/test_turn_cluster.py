@@ -10,18 +10,18 @@ import pytest
 import trustme
 from msgspec import to_builtins
 
-from harness.barrier import catch_up
-from harness.cluster import open_room_at, process_cluster
-from harness.counters import assert_metrics
-from harness.host_cluster import host_cluster
-from harness.host_network import needs_hosts
-from harness.media import LOOPBACK, Sink
-from harness.node import running_node
-from harness.operator import ADMIN_SETTINGS
-from harness.process import serving_process
-from harness.tls import certificate, trusting
-from harness.turn_allocation import TLS, UDP, allocated, can_allocate, url_of
-from harness.waiting import wait_until
+from harness.clients.barrier import catch_up
+from harness.clients.operator import ADMIN_SETTINGS
+from harness.networks.host_cluster import host_cluster
+from harness.networks.host_network import needs_hosts
+from harness.processes.cluster import open_room_at, process_cluster
+from harness.processes.counters import assert_metrics
+from harness.processes.node import running_node
+from harness.processes.process import serving_process
+from harness.rtc.media import LOOPBACK, Sink
+from harness.rtc.turn_allocation import TLS, UDP, allocated, can_allocate, url_of
+from harness.services.tls import certificate, trusting
+from harness.suite.waiting import wait_until
 from palaver.client import connect
 from palaver.client import media as client_media
 from palaver.rtc import IceServer

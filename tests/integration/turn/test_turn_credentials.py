@@ -11,13 +11,13 @@ import pytest
 from aioice import stun, turn
 from livekit.protocol.rtc import SignalResponse
 
-from harness.coturn import FIXED_USER, SECRET, coturn, fixed_user_options, needs_coturn, relay_settings
-from harness.doctor import VALID_SETTINGS, doctor
-from harness.entrances import DOORS, LIVEKIT, WHEP, WHIP, exchange, raw_connection
-from harness.media import LOOPBACK
-from harness.node import running_node
-from harness.settings import node_settings
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.clients.entrances import DOORS, LIVEKIT, WHEP, WHIP, exchange, raw_connection
+from harness.inputs.doctor import VALID_SETTINGS, doctor
+from harness.processes.node import running_node
+from harness.processes.settings import node_settings
+from harness.rtc.media import LOOPBACK
+from harness.services.coturn import FIXED_USER, SECRET, coturn, fixed_user_options, needs_coturn, relay_settings
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import connect
 from palaver.client.transport import new_connection
 from palaver.protocol.types import IceServer

@@ -7,12 +7,12 @@ from urllib.parse import quote
 
 import pytest
 
-from harness.host_network import HostNetwork, needs_hosts
-from harness.manual import code_blocks
-from harness.node import running_node
-from harness.turn_allocation import TURN, UDP, url_of
-from harness.waiting import wait_until
-from harness.whip import WHIP_ENABLED, endpoint_url
+from harness.networks.host_network import HostNetwork, needs_hosts
+from harness.processes.node import running_node
+from harness.programs.manual import code_blocks
+from harness.rtc.turn_allocation import TURN, UDP, url_of
+from harness.rtc.whip import WHIP_ENABLED, endpoint_url
+from harness.suite.waiting import wait_until
 from palaver.client import connect
 from palaver.protocol.methods.invitation import CreateInvitation
 from palaver.signaling.administration import OPERATOR

@@ -15,18 +15,18 @@ import trustme
 from livekit.protocol.rtc import SignalResponse
 from msgspec.structs import replace
 
-from harness.barrier import catch_up
-from harness.counters import assert_counters, assert_metrics
-from harness.doctor import DoctorSetup, doctor
-from harness.entrances import DOORS, LIVEKIT, PARTICIPANT, WHIP, exchange, frame, raw_connection
-from harness.media import LOOPBACK, Sink
-from harness.node import running_node
-from harness.operator import ADMIN_SETTINGS, ADMIN_TOKEN, metrics
-from harness.process import serving_process
-from harness.settings import node_settings
-from harness.tls import certificate, trusting
-from harness.turn_allocation import TLS, TURN, UDP, allocated, can_allocate, url_of
-from harness.waiting import poll_until, wait_until
+from harness.clients.barrier import catch_up
+from harness.clients.entrances import DOORS, LIVEKIT, PARTICIPANT, WHIP, exchange, frame, raw_connection
+from harness.clients.operator import ADMIN_SETTINGS, ADMIN_TOKEN, metrics
+from harness.inputs.doctor import DoctorSetup, doctor
+from harness.processes.counters import assert_counters, assert_metrics
+from harness.processes.node import running_node
+from harness.processes.process import serving_process
+from harness.processes.settings import node_settings
+from harness.rtc.media import LOOPBACK, Sink
+from harness.rtc.turn_allocation import TLS, TURN, UDP, allocated, can_allocate, url_of
+from harness.services.tls import certificate, trusting
+from harness.suite.waiting import poll_until, wait_until
 from palaver.client import connect
 from palaver.client import media as client_media
 from palaver.core import CoreError

@@ -7,11 +7,11 @@ import sys
 
 import pytest
 
-from harness.cluster import open_room_at, process_cluster
-from harness.earlier_release import LAST_RELEASE, earlier_python, missing_history
-from harness.process import TOLERATES_STALLS
-from harness.turn_allocation import UDP, can_allocate, url_of
-from harness.waiting import wait_until
+from harness.processes.cluster import open_room_at, process_cluster
+from harness.processes.process import TOLERATES_STALLS
+from harness.releases.earlier_release import LAST_RELEASE, earlier_python, missing_history
+from harness.rtc.turn_allocation import UDP, can_allocate, url_of
+from harness.suite.waiting import wait_until
 from palaver.client import connect
 
 pytestmark = pytest.mark.timeout(1_800)  # the first test may have to build the earlier release

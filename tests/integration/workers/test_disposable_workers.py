@@ -9,7 +9,7 @@ from contextlib import AsyncExitStack
 
 import pytest
 
-from harness.waiting import wait_until
+from harness.suite.waiting import wait_until
 from palaver.core import AsyncCluster, PartitionSuspected
 
 pytestmark = pytest.mark.release

@@ -11,12 +11,12 @@ from typing import Any
 
 import pytest
 
-from harness.formation import poll_until_formed
-from harness.nats import needs_nats
-from harness.operator import ADMIN_SETTINGS, ask
-from harness.process import NodeProcess, serving_process
-from harness.suites import for_release
-from harness.waiting import wait_until
+from harness.clients.operator import ADMIN_SETTINGS, ask
+from harness.processes.formation import poll_until_formed
+from harness.processes.process import NodeProcess, serving_process
+from harness.services.nats import needs_nats
+from harness.suite.suites import for_release
+from harness.suite.waiting import wait_until
 from palaver.client import Client, RequestRefused, connect
 from palaver.cluster import Authority
 

@@ -23,20 +23,20 @@ import trustme
 from aiohttp import ClientSession, WSServerHandshakeError
 from prometheus_client.parser import text_string_to_metric_families
 
-from harness.alerts import firing_alerts, needs_promtool, promtool
-from harness.barrier import catch_up
-from harness.cluster import ClusterNode, process_cluster
-from harness.command import palaver, palaver_in_process
-from harness.counters import Above, assert_metrics
-from harness.formation import poll_until_formed
+from harness.clients.barrier import catch_up
+from harness.clients.operator import ADMIN_SETTINGS, ADMIN_TOKEN, ask
+from harness.clients.raw_client import RawClient, connected_client
+from harness.deployment.alerts import firing_alerts, needs_promtool, promtool
 from harness.livekit import raw_client as livekit
-from harness.operator import ADMIN_SETTINGS, ADMIN_TOKEN, ask
-from harness.ports import free_port
-from harness.process import NodeProcess, serving_process
-from harness.raw_client import RawClient, connected_client
-from harness.settings import KEY_ID, SECRET
-from harness.tls import certificate, probe, trusting_anybody
-from harness.waiting import TIMEOUT_SECONDS, poll_until, wait_until
+from harness.networks.ports import free_port
+from harness.processes.cluster import ClusterNode, process_cluster
+from harness.processes.command import palaver, palaver_in_process
+from harness.processes.counters import Above, assert_metrics
+from harness.processes.formation import poll_until_formed
+from harness.processes.process import NodeProcess, serving_process
+from harness.processes.settings import KEY_ID, SECRET
+from harness.services.tls import certificate, probe, trusting_anybody
+from harness.suite.waiting import TIMEOUT_SECONDS, poll_until, wait_until
 from palaver.auth.tokens import mint
 from palaver.cli.local_node import find_node
 from palaver.cli.workers import reserve_port

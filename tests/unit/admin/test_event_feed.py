@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from harness import skipping_event_loop
+from harness.simulation import skipping_event_loop
 from palaver.admin.event_feed import EventFeed
 from palaver.admin.event_log import read_new_events
 from palaver.admin.event_schemas import EventPollReply, StreamQuery

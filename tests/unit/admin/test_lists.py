@@ -8,9 +8,9 @@ from typing import Any, get_args
 
 import pytest
 
-from harness.crowd import count_instructions
-from harness.plane import Stage
-from harness.settings import node_settings
+from harness.inputs.crowd import count_instructions
+from harness.processes.settings import node_settings
+from harness.simulation.plane import Stage
 from palaver.admin import BansApi, RoomsApi
 from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.rooms import SEARCH_BATCH, search_names

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from harness.waiting import wait_until
+from harness.suite.waiting import wait_until
 from palaver.cli import workers
 from palaver.cli.service_manager import SystemdNotifier
 from palaver.node.state_lock import StateLock

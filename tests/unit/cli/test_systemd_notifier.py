@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from harness.waiting import TIMEOUT_SECONDS
+from harness.suite.waiting import TIMEOUT_SECONDS
 from palaver.cli.service_manager import SystemdNotifier
 
 

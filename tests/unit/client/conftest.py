@@ -21,8 +21,8 @@ from picows import (
     ws_create_server,
 )
 
-from harness.media import no_tasks_left
-from harness.waiting import wait_until
+from harness.rtc.media import no_tasks_left
+from harness.suite.waiting import wait_until
 from palaver.client import Client
 from palaver.client.websocket import SUBPROTOCOL
 

@@ -18,7 +18,7 @@ from typing import Any
 
 import pytest
 
-from harness import skipping_event_loop
+from harness.simulation import skipping_event_loop
 from palaver.client import Client, ConnectionLost, Event, Room
 
 CASES = json.loads(Path(__file__).with_name("absences.json").read_text("utf-8"))

@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import asdict
 
-from harness.candidates import ENDS, FORMS
+from harness.inputs.candidates import ENDS, FORMS
 from palaver.client import ConnectionLost, Event
 from palaver.client.codec import Codec, Message
 from palaver.client.events import BACKLOG, EventStream

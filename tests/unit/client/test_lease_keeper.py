@@ -24,7 +24,7 @@ from typing import Any
 
 import pytest
 
-from harness import skipping_event_loop
+from harness.simulation import skipping_event_loop
 from palaver.client import Client, ClientError, RequestRefused, lease_keeper
 
 from .conftest import Params, Refusal, ScriptedNode, scripted_node

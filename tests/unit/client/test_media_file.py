@@ -17,7 +17,7 @@ import av
 import pytest
 from av import AudioFrame, Packet, VideoFrame
 
-from harness.waiting import poll_until
+from harness.suite.waiting import poll_until
 from palaver.recording import file_repair
 from palaver.recording.file_repair import repair_file, repair_folder
 from palaver.recording.media_file import SILENCE, MediaFile

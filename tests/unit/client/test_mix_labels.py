@@ -7,7 +7,7 @@ from typing import Any
 import numpy as np
 import pytest
 
-from harness.mp4 import needs_fonts
+from harness.rtc.mp4 import needs_fonts
 from palaver.recording.mixing.labels import render_label
 from palaver.recording.recording_folder import LiveStream
 

@@ -10,7 +10,7 @@ import numpy as np
 import pytest
 from typer.testing import CliRunner
 
-from harness.mp4 import BLUE, GREEN, RED, Mp4, encoded_tone, encoded_video, needs_fonts
+from harness.rtc.mp4 import BLUE, GREEN, RED, Mp4, encoded_tone, encoded_video, needs_fonts
 from palaver.cli.app import build_app
 from palaver.client.recording import RecordingError
 from palaver.protocol.mixes import Layout, Mp4Options

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from harness.settings import KEY_ID, SECRET
+from harness.processes.settings import KEY_ID, SECRET
 from palaver.client.credentials import Credentials
 from palaver.client.errors import ConnectionLost
 from palaver.client.node_selector import MAX_URLS, NodeSelector, redirect_urls, with_room_hint

@@ -19,14 +19,14 @@ from typing import Any
 
 import pytest
 
-from harness.npm import needs_websocket, node_command
-from harness.unreachable_addresses import refusing_address
-from harness.waiting import TIMEOUT_SECONDS
+from harness.networks.unreachable_addresses import refusing_address
+from harness.programs.npm import needs_websocket, node_command
+from harness.suite.waiting import TIMEOUT_SECONDS
 from palaver.client import Client, ClientError, ConnectionLost, RequestRefused, SessionLost, race
 
 from .conftest import Answer, NoWait, Params, Refusal, ScriptedNode, scripted_node
 
-RUNNER = Path(__file__).parents[2] / "harness/js_client.mjs"
+RUNNER = Path(__file__).parents[2] / "harness/clients/js_client.mjs"
 OWN = ("changed", "snapshot")
 """Events of the TypeScript client that have no counterpart."""
 Told = tuple[str, Params]

@@ -10,8 +10,8 @@ from itertools import chain
 
 import pytest
 
-from harness.unreachable_addresses import refusing_address, silent_address
-from harness.waiting import wait_until
+from harness.networks.unreachable_addresses import refusing_address, silent_address
+from harness.suite.waiting import wait_until
 from palaver.client import ConnectionLost, Event, RequestRefused, race
 from palaver.client.credentials import Credentials
 from palaver.client.node_selector import NodeSelector

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from harness.npm import CLIENT, needs_websocket, node_command, run
+from harness.programs.npm import CLIENT, needs_websocket, node_command, run
 from palaver.client.room import Room
 
 JOINED = {

@@ -6,8 +6,8 @@ import contextlib
 import pytest
 from picows import WSMsgType
 
-from harness.unreachable_addresses import UNUSED_ADDRESS
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.networks.unreachable_addresses import UNUSED_ADDRESS
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import Client, ConnectionLost, Event, RequestRefused, RequestTimeout, TokenUnavailable
 from palaver.client.credentials import Token
 

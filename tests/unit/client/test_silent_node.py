@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from harness.waiting import wait_until
+from harness.suite.waiting import wait_until
 from palaver.client import Client, ConnectionLost, RequestRefused
 
 from .conftest import NoWait, Params, Refusal, ScriptedNode, Socket, scripted_node

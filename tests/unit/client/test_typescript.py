@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from harness.npm import needs_websocket, node_command, run
-from harness.suites import slow
+from harness.programs.npm import needs_websocket, node_command, run
+from harness.suite.suites import slow
 
 HERE = Path(__file__).parent
 COSTLY = "subscriptions.test.mjs"

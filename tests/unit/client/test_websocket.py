@@ -12,10 +12,10 @@ from urllib.parse import urlsplit
 import pytest
 from aiohttp import web
 
-from harness.node import running_node
-from harness.npm import CLIENT, needs_websocket, node_command, run
-from harness.unreachable_addresses import refusing_address, silent_address
-from harness.web_app import serve_application
+from harness.apps.web_app import serve_application
+from harness.networks.unreachable_addresses import refusing_address, silent_address
+from harness.processes.node import running_node
+from harness.programs.npm import CLIENT, needs_websocket, node_command, run
 from palaver.client import ConnectionLost, connect
 
 

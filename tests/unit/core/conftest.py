@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 
 import pytest
 
-from harness.waiting import is_readable, poll_until
+from harness.suite.waiting import is_readable, poll_until
 from palaver.core import BroadcastReceived, ClusterDriver, Event, KeyManager, MessageReceived
 
 T = TypeVar("T")

@@ -14,8 +14,8 @@ from typing import Any, TypeVar
 
 import pytest
 
-from harness.ports import free_port
-from harness.waiting import TIMEOUT_SECONDS
+from harness.networks.ports import free_port
+from harness.suite.waiting import TIMEOUT_SECONDS
 from palaver.core import (
     ArgumentError,
     AsyncCluster,

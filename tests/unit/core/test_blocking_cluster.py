@@ -15,7 +15,7 @@ from typing import Any, TypeVar
 
 import pytest
 
-from harness.waiting import TIMEOUT_SECONDS
+from harness.suite.waiting import TIMEOUT_SECONDS
 from palaver.core import (
     ArgumentError,
     AsyncCluster,

@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 from pathlib import Path
 
-from harness.manual import code_blocks, run_example, wait_for_line
-from harness.ports import free_port
+from harness.networks.ports import free_port
+from harness.programs.manual import code_blocks, run_example, wait_for_line
 
 PAGE = "docs/building-blocks.md"
 (CONVERGE,) = code_blocks(PAGE, "python", "Two tables over your own sockets")

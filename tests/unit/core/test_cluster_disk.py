@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from harness.failing_disk import FailingDisk
+from harness.processes.failing_disk import FailingDisk
 
 PRELUDE = """
 import itertools, os, select, shutil, sys, time

@@ -6,7 +6,7 @@ import random
 import socket
 from collections.abc import Iterator
 
-from harness.waiting import is_readable
+from harness.suite.waiting import is_readable
 from palaver.core import IdentityConflict, KeyManager
 
 from .conftest import Make

@@ -1,7 +1,7 @@
 """A log and a store on disks that are full or fail: an error each time, and never an acknowledgement that is not true.
 
 The disks are real or next to it: a tmpfs of 64 KiB in a mount namespace of its own, and a library that is loaded before libc
-and fails the calls that it is told to (``tests/harness/failing_disk.c``).
+and fails the calls that it is told to (``tests/harness/processes/failing_disk.c``).
 """
 
 import shutil
@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from harness.failing_disk import FailingDisk
+from harness.processes.failing_disk import FailingDisk
 from palaver.core import WriteAheadLog
 
 Run = Callable[[str], list[str]]

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from harness.waiting import TIMEOUT_SECONDS, is_readable
+from harness.suite.waiting import TIMEOUT_SECONDS, is_readable
 from palaver.core import (
     BroadcastReceived,
     ClusterDriver,

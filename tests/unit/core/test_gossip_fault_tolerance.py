@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from harness.suites import for_release, seeds
+from harness.suite.suites import for_release, seeds
 from palaver.core import simulate
 
 

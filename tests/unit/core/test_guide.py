@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
-from harness.manual import code_blocks, run_example, wait_for_line
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.programs.manual import code_blocks, run_example, wait_for_line
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.core import AsyncCluster, RequestError, rendezvous
 
 PAGE = "docs/core.md"

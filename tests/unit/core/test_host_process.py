@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from harness.manual import run_example
-from harness.waiting import TIMEOUT_SECONDS
+from harness.programs.manual import run_example
+from harness.suite.waiting import TIMEOUT_SECONDS
 from palaver.core import AsyncCluster, BroadcastReceived
 
 SECRET = secrets.token_hex(32)

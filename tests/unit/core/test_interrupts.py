@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from harness.waiting import TIMEOUT_SECONDS
+from harness.suite.waiting import TIMEOUT_SECONDS
 
 PRELUDE = """
 import asyncio, logging, os, signal, pathlib, socket, threading, time

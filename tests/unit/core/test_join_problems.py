@@ -8,7 +8,7 @@ from contextlib import AsyncExitStack, asynccontextmanager, closing, suppress
 
 import pytest
 
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.core import Alone, AsyncCluster, BroadcastReceived, JoinProblem
 from palaver.core.join_status import JoinStatus
 from palaver.doctor.members import check_join_problems

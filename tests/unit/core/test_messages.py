@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from harness.waiting import TIMEOUT_SECONDS
+from harness.suite.waiting import TIMEOUT_SECONDS
 from palaver.core import (
     ArgumentError,
     BroadcastReceived,

@@ -8,7 +8,7 @@ import threading
 
 import pytest
 
-from harness.waiting import TIMEOUT_SECONDS, poll_until, wait_until
+from harness.suite.waiting import TIMEOUT_SECONDS, poll_until, wait_until
 from palaver.core import AsyncCluster, Blocked, BlockingCluster, MessageReceived, Stopped, StoppedError, Unblocked
 from palaver.core.blocking_cluster import REQUEST_THREADS
 

@@ -13,9 +13,9 @@ from typing import Any
 
 import pytest
 
-from harness.manual import code_blocks
-from harness.ports import free_port
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.networks.ports import free_port
+from harness.programs.manual import code_blocks
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.core import (
     ArgumentError,
     AsyncCluster,

@@ -7,7 +7,7 @@ from contextlib import suppress
 
 import pytest
 
-from harness.waiting import TIMEOUT_SECONDS
+from harness.suite.waiting import TIMEOUT_SECONDS
 from palaver.core import (
     BroadcastReceived,
     BroadcastsLost,

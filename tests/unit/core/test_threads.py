@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from harness.waiting import TIMEOUT_SECONDS
+from harness.suite.waiting import TIMEOUT_SECONDS
 from palaver.core import (
     BroadcastBuffer,
     FailureDetector,

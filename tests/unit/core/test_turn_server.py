@@ -13,8 +13,8 @@ import pytest
 import trustme
 from aioice import stun, turn
 
-from harness.tls import certificate, trusting
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.services.tls import certificate, trusting
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.core import ArgumentError, StoppedError
 from palaver.gateway.tls import GatewayTls
 from palaver.native import TurnServer

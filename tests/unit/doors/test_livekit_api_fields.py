@@ -14,9 +14,9 @@ from google.protobuf.json_format import Parse
 from livekit.api import access_token
 from livekit.protocol import agent_dispatch, egress, ingress, models, room, rtc, webhook
 
-from harness.node import running_node
-from harness.settings import KEY_ID, SECRET
-from harness.webhook_cluster import WebhookCluster
+from harness.processes.node import running_node
+from harness.processes.settings import KEY_ID, SECRET
+from harness.simulation.webhook_cluster import WebhookCluster
 from palaver.auth.tokens import BaseJwtPayload, VideoGrants
 from palaver.doors.livekit.agent_worker import UNSUPPORTED_OPTIONS
 from palaver.doors.livekit.participant import SIMULATED_LEAVES

@@ -6,7 +6,7 @@ import pytest
 from livekit.protocol.models import DataPacket, UserPacket
 
 from harness.livekit.packets import Packets
-from harness.plane import Client
+from harness.simulation.plane import Client
 from palaver.doors.livekit import audience_chat
 
 HELLO = DataPacket(user=UserPacket(payload=b"hello"))

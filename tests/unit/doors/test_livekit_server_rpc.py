@@ -11,7 +11,7 @@ from livekit.protocol.room import PerformRpcRequest, PerformRpcResponse
 from msgspec.structs import replace
 
 from harness.livekit.packets import SERVER, Packets
-from harness.waiting import wait_until
+from harness.suite.waiting import wait_until
 from palaver.admin import AdminApi
 from palaver.doors.livekit import server_rpc
 from palaver.doors.livekit.room_service import AdminApiClient

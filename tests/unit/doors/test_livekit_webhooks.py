@@ -7,9 +7,9 @@ from google.protobuf.json_format import Parse
 from livekit.protocol.models import DisconnectReason, RoomEndReason
 from livekit.protocol.webhook import WebhookEvent
 
-from harness.nodes import MediaCluster
-from harness.simulated_calls import SimulatedMeeting
-from harness.webhook_cluster import WebhookCluster
+from harness.simulation.nodes import MediaCluster
+from harness.simulation.simulated_calls import SimulatedMeeting
+from harness.simulation.webhook_cluster import WebhookCluster
 from palaver.doors.livekit.webhooks import livekit_events
 from palaver.sharing.media.media_nodes import RESTART_GRACE_SECONDS
 from palaver.signaling.administration import OPERATOR

@@ -13,7 +13,7 @@ from typing import Any, ParamSpec
 
 import uvloop
 
-from harness.waiting import TIMEOUT_SECONDS
+from harness.suite.waiting import TIMEOUT_SECONDS
 from palaver.gateway import ClientGateway
 from palaver.gateway.message_handler import Message
 from palaver.settings.groups import GatewaySettings

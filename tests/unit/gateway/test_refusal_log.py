@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from harness.clock import Clock
+from harness.simulation.clock import Clock
 from palaver.gateway.refusal import MAX_WARNINGS, WINDOW_SECONDS, RefusalLog
 
 

@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from harness.suites import for_release
+from harness.suite.suites import for_release
 from palaver.cluster import Cluster, ClusterManager, DiagnosticTool, MetricsExporter, Node
 from palaver.core import ArgumentError, FanoutStrategy, GossipStrategy, ProductionNode
 

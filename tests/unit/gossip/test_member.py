@@ -12,8 +12,8 @@ from typing import Any
 
 import pytest
 
-from harness.unreachable_addresses import UNUSED_ADDRESS
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.networks.unreachable_addresses import UNUSED_ADDRESS
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.cluster import ClusterMember, IdentityStore, Vitals
 from palaver.core import ClusterDriver
 from palaver.core import events as told

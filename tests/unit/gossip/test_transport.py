@@ -10,7 +10,7 @@ from weakref import ref
 
 import pytest
 
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.cluster import GossipMessage, KeyManager, MemoryNetwork, ProductionNode, TransportError, UdpTransport
 from palaver.core import BroadcastReceived, NodeRecord
 from palaver.gossip import transport as transport_module

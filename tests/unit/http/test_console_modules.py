@@ -7,7 +7,7 @@ import re
 from copy import deepcopy
 from typing import Any, get_args
 
-from harness.page_modules import CONSOLE, needs_node, run_in_node
+from harness.browsers.page_modules import CONSOLE, needs_node, run_in_node
 from palaver.admin import event_feed
 from palaver.protocol.webhooks import EventName
 from palaver.webhooks import event_encoder

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from harness.npm import installed, needs_npm, run
-from harness.page_modules import CLIENTS, STATIC
+from harness.browsers.page_modules import CLIENTS, STATIC
+from harness.programs.npm import installed, needs_npm, run
 
 BUNDLES = ("demo-bundle.css", "demo-bundle.js", "console-bundle.css", "console-bundle.js")
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from harness.page_modules import needs_node, run_in_node
+from harness.browsers.page_modules import needs_node, run_in_node
 
 pytestmark = needs_node
 

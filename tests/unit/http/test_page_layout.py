@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from harness.page_modules import needs_node, run_in_node
+from harness.browsers.page_modules import needs_node, run_in_node
 
 pytestmark = needs_node
 

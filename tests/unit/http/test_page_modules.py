@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 import re
 
-from harness.npm import compiler, needs_npm, run
-from harness.page_modules import CLIENTS, MEETING
+from harness.browsers.page_modules import CLIENTS, MEETING
+from harness.programs.npm import compiler, needs_npm, run
 from palaver.rooms.rights import RANK
 
 

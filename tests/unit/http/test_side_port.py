@@ -10,7 +10,7 @@ from importlib.resources import files
 import aiohttp
 import pytest
 
-from harness.waiting import TIMEOUT_SECONDS
+from harness.suite.waiting import TIMEOUT_SECONDS
 from palaver.errors import StartError
 from palaver.http import SidePortHttpServer
 from palaver.http.pages import CONSOLE_FILES, PAGE_FILES, load_page, security_headers

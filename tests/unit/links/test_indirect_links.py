@@ -7,10 +7,10 @@ from itertools import combinations
 
 import pytest
 
-from harness.links import LinkContractTests, RecordingListener, numbered_messages
-from harness.memory_links import MemoryNetwork
-from harness.suites import seeds
-from harness.virtual_time import VirtualTime
+from harness.networks.links import LinkContractTests, RecordingListener, numbered_messages
+from harness.simulation.memory_links import MemoryNetwork
+from harness.simulation.virtual_time import VirtualTime
+from harness.suite.suites import seeds
 from palaver.links.indirect import SEARCH_SECONDS, IndirectLinks
 from palaver.links.port import SILENCE_SECONDS, Links, NodeIncarnation
 from unit.links.test_memory_links import MemoryWorld

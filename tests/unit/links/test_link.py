@@ -11,7 +11,7 @@ from contextlib import ExitStack
 import pytest
 from msgspec.msgpack import decode, encode
 
-from harness.waiting import TIMEOUT_SECONDS, is_readable, wait_until
+from harness.suite.waiting import TIMEOUT_SECONDS, is_readable, wait_until
 from palaver.core import CoreError, KeyManager
 from palaver.links.handshake import HandshakeError, Handshaker, LinkConnection, configure_socket, with_length
 from palaver.links.link import RING_BYTES, Link

@@ -9,10 +9,10 @@ from random import Random
 
 import pytest
 
-from harness.heartbeat_network import HeartbeatNetwork
-from harness.links import RecordingListener
-from harness.suites import seeds
-from harness.virtual_time import VirtualTime
+from harness.networks.links import RecordingListener
+from harness.simulation.heartbeat_network import HeartbeatNetwork
+from harness.simulation.virtual_time import VirtualTime
+from harness.suite.suites import seeds
 from palaver.links.port import HEARTBEAT_SECONDS, SILENCE_SECONDS, NodeIncarnation
 from palaver.sharing.roster import STALL_SECONDS
 

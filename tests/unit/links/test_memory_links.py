@@ -8,9 +8,9 @@ from itertools import combinations
 
 import pytest
 
-from harness.links import LinkContractTests, RecordingListener
-from harness.memory_links import MemoryNetwork
-from harness.virtual_time import VirtualTime
+from harness.networks.links import LinkContractTests, RecordingListener
+from harness.simulation.memory_links import MemoryNetwork
+from harness.simulation.virtual_time import VirtualTime
 from palaver.links.port import SILENCE_SECONDS, NodeIncarnation
 
 

@@ -10,7 +10,7 @@ from contextlib import contextmanager
 import pytest
 from aioice.stun import Class, Message, Method, parse_message
 
-from harness.waiting import TIMEOUT_SECONDS
+from harness.suite.waiting import TIMEOUT_SECONDS
 from palaver.errors import StartError
 from palaver.media import address_discovery
 from palaver.media.address_discovery import Discovery, discover_addresses

@@ -14,10 +14,10 @@ from aiortc.codecs import get_encoder
 from aiortc.jitterbuffer import JitterFrame
 from aiortc.rtp import RtpPacket
 
-from harness.aiortc_encoding import encode_frame
-from harness.ice_urls import RIGHT
-from harness.media import LOOPBACK, Sink
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.inputs.ice_urls import RIGHT
+from harness.rtc.aiortc_encoding import encode_frame
+from harness.rtc.media import LOOPBACK, Sink
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.errors import StartError
 from palaver.rtc import IceServer, peer_connection, workarounds
 from palaver.rtc.connection import _ice_connection, reaches_peer

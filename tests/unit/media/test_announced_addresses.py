@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from harness.media import RecordedMediaEvents
+from harness.rtc.media import RecordedMediaEvents
 from palaver.media.address_discovery import Discovery
 from palaver.media.addresses import announced_hosts, unserved_addresses
 from palaver.media.native import NativeMediaNode

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from harness.media import LOOPBACK, RecordedMediaEvents
+from harness.rtc.media import LOOPBACK, RecordedMediaEvents
 from palaver.errors import StartError
 from palaver.media import engine_choice, media_node, with_free_port
 from palaver.media.native import NativeMediaNode

@@ -11,8 +11,8 @@ from av import AudioFrame, CodecContext, Packet, VideoFrame
 from hypothesis import given
 from hypothesis import strategies as st
 
-from harness.aiortc_encoding import encode_frame
-from harness.clock import Clock
+from harness.rtc.aiortc_encoding import encode_frame
+from harness.simulation.clock import Clock
 from palaver.rtc import FanOut, MediaTimeline, SenderTrack
 from palaver.rtc.patterns import TestTone
 from palaver.rtc.timeline import FrameTimestampConverter

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import Any
 
-from harness.crowd import count_instructions
+from harness.inputs.crowd import count_instructions
 from palaver.media.node import AiortcMediaNode
 from palaver.signaling.ports import SfuTransportId
 

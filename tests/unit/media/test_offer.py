@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from harness.offers import TRANSPORT, data_channel, media, offer, section_summaries
+from harness.inputs.offers import TRANSPORT, data_channel, media, offer, section_summaries
 from palaver.sdp import Codec, NegotiatedSections, NoUsableMedia, Offer, SdpError, complete_answer, reject_all
 from palaver.sdp.agreement import MAX_ENGINE_SECTIONS
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from harness.offers import media, offer
+from harness.inputs.offers import media, offer
 from palaver.sdp.streams import assign_streams, find_section, join_stream, set_stream_ids
 
 

@@ -13,7 +13,7 @@ from aiortc import RTCRtpCodecParameters, rtcpeerconnection, rtcrtpreceiver
 from aiortc.rtcrtpparameters import RTCRtpSendParameters
 from aiortc.rtp import RTCP_RTPFB_NACK, RtcpRtpfbPacket, RtpPacket, is_rtcp
 
-from harness.waiting import TIMEOUT_SECONDS
+from harness.suite.waiting import TIMEOUT_SECONDS
 from palaver.rtc import SenderTrack
 from palaver.rtc.encoded import PassthroughCodec, depayload
 from palaver.rtc.video_reorder_buffer import MAX_PACKETS

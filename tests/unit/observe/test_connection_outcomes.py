@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from harness.settings import node_settings
+from harness.processes.settings import node_settings
 from palaver.node.connection_checks import MIN_DETOURS_AFTER_UDP, check_peer_connections, check_sfu_connections
 from palaver.observe.connection_outcomes import (
     LOG_SECONDS,

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from harness.clock import Clock
+from harness.simulation.clock import Clock
 from palaver.observe import idle_cpu
 
 

@@ -16,9 +16,9 @@ from opentelemetry.sdk.trace.export import SpanExporter, SpanExportResult
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from opentelemetry.trace import SpanKind, StatusCode
 
-from harness.nodes import Cluster
-from harness.plane import Client, Stage
-from harness.waiting import TIMEOUT_SECONDS
+from harness.simulation.nodes import Cluster
+from harness.simulation.plane import Client, Stage
+from harness.suite.waiting import TIMEOUT_SECONDS
 from palaver.observe import BackgroundSpanExporter
 from palaver.settings import TracingSettings
 

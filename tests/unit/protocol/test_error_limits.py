@@ -11,9 +11,9 @@ from typing import Any
 import pytest
 
 import palaver
-from harness.nodes import Cluster, MediaCluster
-from harness.plane import SDP, Client, Refusal, Stage
-from harness.settings import node_settings
+from harness.processes.settings import node_settings
+from harness.simulation.nodes import Cluster, MediaCluster
+from harness.simulation.plane import SDP, Client, Refusal, Stage
 from palaver.protocol.errors import LIMITS, ExceededLimit
 from palaver.signaling.ports import BadSdp
 

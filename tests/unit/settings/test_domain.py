@@ -9,8 +9,8 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 import trustme
 
-from harness.settings import SECRET
-from harness.tls import certificate
+from harness.processes.settings import SECRET
+from harness.services.tls import certificate
 from palaver.cli.options import overrides
 from palaver.errors import SettingsError
 from palaver.settings import dev_settings, load, reloaded, remarks

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from harness.ice_urls import RIGHT, WRONG
+from harness.inputs.ice_urls import RIGHT, WRONG
 from palaver.settings import Override, read
 
 

@@ -28,7 +28,7 @@ from cryptography.hazmat.primitives.serialization import (
 )
 from typer.testing import CliRunner
 
-from harness.node import running_node
+from harness.processes.node import running_node
 from palaver.cli import app
 from palaver.errors import SettingsError
 from palaver.gateway.tls import GatewayTls

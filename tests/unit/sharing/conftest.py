@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from harness.nodes import Cluster
+from harness.simulation.nodes import Cluster
 
 
 @pytest.fixture

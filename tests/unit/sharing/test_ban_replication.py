@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from harness.memory_links import MemoryLinks
-from harness.nodes import Cluster
-from harness.plane import Refusal
+from harness.simulation.memory_links import MemoryLinks
+from harness.simulation.nodes import Cluster
+from harness.simulation.plane import Refusal
 from palaver.ledger import MemoryBanStorage
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.errors import ProtocolError

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from harness.agents import Office
-from harness.plane import Refusal
+from harness.simulation.agents import Office
+from harness.simulation.plane import Refusal
 from palaver.features.agents.jobs import jobs_of
 from palaver.protocol.methods.room_admin import KickUser
 from palaver.signaling.administration import OPERATOR

@@ -12,8 +12,8 @@ from typing import Any
 
 import pytest
 
-from harness.nodes import Cluster, ClusterClient, Node
-from harness.plane import SDP
+from harness.simulation.nodes import Cluster, ClusterClient, Node
+from harness.simulation.plane import SDP
 from palaver.protocol.close_codes import CloseCode
 from palaver.rooms import turns
 from palaver.signaling import message

@@ -6,7 +6,7 @@ from itertools import pairwise
 
 import pytest
 
-from harness.nodes import Cluster, ClusterClient
+from harness.simulation.nodes import Cluster, ClusterClient
 from palaver.rooms import turns
 from palaver.sharing import wire
 from palaver.sharing.takeover import SEARCH_AGAIN_SECONDS

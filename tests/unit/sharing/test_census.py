@@ -7,7 +7,7 @@ from itertools import count
 
 import pytest
 
-from harness.nodes import Cluster, Node, WaitingClient
+from harness.simulation.nodes import Cluster, Node, WaitingClient
 from palaver.links.port import NO_OWNER, NodeIncarnation
 from palaver.sharing import census, wire
 from unit.sharing.test_placement import TWO_REGIONS, cluster_of

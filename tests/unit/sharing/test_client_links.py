@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from harness.nodes import Cluster
-from harness.plane import SDP
+from harness.simulation.nodes import Cluster
+from harness.simulation.plane import SDP
 from palaver.native import ClientProxy, ClientTrafficLink, HeartbeatReplyCache, HeartbeatReplyContext, Outbox, Outboxes
 from palaver.protocol.codec import BINARY, TEXT, data_frame
 from palaver.sharing import wire

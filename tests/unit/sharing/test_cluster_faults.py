@@ -6,9 +6,9 @@ import logging
 
 import pytest
 
-from harness.nodes import Cluster, ClusterClient
-from harness.plane import SDP, Refusal
-from harness.settings import KEY_ID, SECRET
+from harness.processes.settings import KEY_ID, SECRET
+from harness.simulation.nodes import Cluster, ClusterClient
+from harness.simulation.plane import SDP, Refusal
 from palaver.auth.keys import load_keys
 from palaver.auth.tokens import mint
 from palaver.settings import AuthSettings

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from harness.machine_stop import Machines
+from harness.simulation.machine_stop import Machines
 
 
 def messages_of_bystander(machines: int) -> int:

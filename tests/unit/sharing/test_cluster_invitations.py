@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from harness.nodes import Cluster
-from harness.plane import Refusal
+from harness.simulation.nodes import Cluster
+from harness.simulation.plane import Refusal
 
 
 def ask(cluster: Cluster, node: str, code: str, own: str) -> str:

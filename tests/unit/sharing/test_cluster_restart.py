@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from harness.nodes import Cluster, ClusterClient
-from harness.plane import Refusal, save_rooms
-from harness.suites import for_release
+from harness.simulation.nodes import Cluster, ClusterClient
+from harness.simulation.plane import Refusal, save_rooms
+from harness.suite.suites import for_release
 from palaver.ledger import MemoryBanStorage
 
 ORDERS = ["".join(order) for order in permutations("abc")]

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from harness.nodes import Cluster, ClusterClient, DelayedCluster
-from harness.settings import node_settings
+from harness.processes.settings import node_settings
+from harness.simulation.nodes import Cluster, ClusterClient, DelayedCluster
 from palaver.admin.room_state import StateBlock, read_state, write_state
 from palaver.protocol.webhooks import WebhookDecision
 from palaver.rooms.observer import RoomChangeEvent

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from harness.nodes import Cluster
-from harness.plane import Client, Stage
+from harness.simulation.nodes import Cluster
+from harness.simulation.plane import Client, Stage
 from palaver.sharing.clients.proxies import MAX_BUFFERED_BYTES
 from palaver.sharing.router import DeferredRoomRouter
 from palaver.signaling.ports import ForwardedClient

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from harness.nodes import ClusterClient
-from harness.plane import Refusal
+from harness.simulation.nodes import ClusterClient
+from harness.simulation.plane import Refusal
 from properties.test_entry import EntryCluster
 from unit.sharing.test_partition_merge import Parted
 

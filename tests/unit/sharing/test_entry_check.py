@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from harness.nodes import Cluster
-from harness.plane import Refusal
+from harness.simulation.nodes import Cluster
+from harness.simulation.plane import Refusal
 from palaver.protocol.methods.prepared import PrepareRoom
 
 

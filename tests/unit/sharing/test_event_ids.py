@@ -10,7 +10,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from harness.nodes import Cluster, ClusterClient
+from harness.simulation.nodes import Cluster, ClusterClient
 from palaver.rooms.event_ids import SLOTS, EventIdAllocator
 from palaver.rooms.observer import Observer
 from palaver.rooms.room import Room

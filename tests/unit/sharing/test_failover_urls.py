@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from harness import nodes
-from harness.nodes import Cluster, MediaCluster, WaitingClient
-from harness.simulated_calls import SimulatedMeeting
+from harness.simulation import nodes
+from harness.simulation.nodes import Cluster, MediaCluster, WaitingClient
+from harness.simulation.simulated_calls import SimulatedMeeting
 from palaver.sharing.router import RoomRouter
 
 

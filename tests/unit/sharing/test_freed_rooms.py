@@ -6,9 +6,9 @@ import gc
 
 import pytest
 
-from harness.cycles import ROOM_CLASSES, no_reference_cycles
-from harness.nodes import Cluster
-from harness.settings import node_settings
+from harness.processes.settings import node_settings
+from harness.simulation.cycles import ROOM_CLASSES, no_reference_cycles
+from harness.simulation.nodes import Cluster
 from palaver.rooms import turns
 
 SIZE = 12

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from harness.nodes import Cluster
+from harness.simulation.nodes import Cluster
 from palaver.sharing.clients.proxies import HEARTBEAT_FORWARD_SECONDS, MIN_HEARTBEAT_SECONDS
 
 BEAT = 10.0

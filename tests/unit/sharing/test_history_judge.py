@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-from harness.history import Audit, Crash, Grant, History, Outage, Request, Seen, Split
-from harness.history_excuses import Excuse
-from harness.history_judge import judge
+from harness.histories.history import Audit, Crash, Grant, History, Outage, Request, Seen, Split
+from harness.histories.history_excuses import Excuse
+from harness.histories.history_judge import judge
 
 
 def findings(history: History | None = None, **parts: Any) -> list[str | Excuse]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from harness.nodes import Cluster, ClusterClient
+from harness.simulation.nodes import Cluster, ClusterClient
 from palaver.links import port as ports
 from palaver.sharing import wire
 from palaver.sharing.replica import replica_sender

@@ -6,7 +6,7 @@ from itertools import permutations
 
 import pytest
 
-from harness.nodes import Cluster
+from harness.simulation.nodes import Cluster
 
 
 def test_room_survives_a_handover_to_a_machine_that_has_just_failed() -> None:

@@ -8,10 +8,10 @@ from itertools import permutations
 import pytest
 from msgspec.structs import replace
 
-from harness.nodes import Cluster, DelayedCluster, WaitingClient
-from harness.plane import Refusal
-from harness.settings import node_settings
-from harness.voting import (
+from harness.processes.settings import node_settings
+from harness.simulation.nodes import Cluster, DelayedCluster, WaitingClient
+from harness.simulation.plane import Refusal
+from harness.simulation.voting import (
     NOTICE_SECONDS,
     Claimant,
     assert_one_holder_at_a_time,

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from harness.nodes import MediaCluster, WaitingClient
-from harness.settings import node_settings
-from harness.simulated_calls import SimulatedMeeting
+from harness.processes.settings import node_settings
+from harness.simulation.nodes import MediaCluster, WaitingClient
+from harness.simulation.simulated_calls import SimulatedMeeting
 from palaver.links.port import MAX_STALL_SECONDS, SILENCE_SECONDS
 from palaver.sharing.media.hosted_media import OWNERLESS_SECONDS
 

@@ -8,12 +8,12 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from harness.nodes import Cluster, MediaCluster
-from harness.plane import SDP
-from harness.settings import node_settings
-from harness.simulated_calls import SimulatedMeeting, SimulatedParticipant
-from harness.simulated_media import SimulatedMediaNode
-from harness.takeover import drain
+from harness.histories.takeover import drain
+from harness.processes.settings import node_settings
+from harness.simulation.nodes import Cluster, MediaCluster
+from harness.simulation.plane import SDP
+from harness.simulation.simulated_calls import SimulatedMeeting, SimulatedParticipant
+from harness.simulation.simulated_media import SimulatedMediaNode
 from palaver.admin.views import participant_view, room_view
 from palaver.links.port import SILENCE_SECONDS
 from palaver.rooms.room import Room
@@ -189,7 +189,7 @@ def test_participants_are_moved_off_a_media_node_that_a_firewall_separates_from_
 def test_power_loss_of_a_media_node_moves_nobody_else_despite_a_long_link_timeout(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("harness.memory_links.SILENCE_SECONDS", 10.0)
+    monkeypatch.setattr("harness.simulation.memory_links.SILENCE_SECONDS", 10.0)
     meeting = Meeting(link_timeout=10.0).begin()
     meeting.cluster.kill("eu", with_machine=True)
     meeting.run(15.0)

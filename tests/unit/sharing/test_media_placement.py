@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from harness.clock import Clock
-from harness.nodes import MediaCluster
+from harness.simulation.clock import Clock
+from harness.simulation.nodes import MediaCluster
 from palaver.sharing import wire
 from palaver.sharing.media.media_placement import LARGE_ROOM_PARTICIPANTS, RECENT_SECONDS, MediaPlacement
 

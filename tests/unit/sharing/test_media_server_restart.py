@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from harness.nodes import MediaCluster
+from harness.simulation.nodes import MediaCluster
 from palaver.protocol.errors import ProtocolError
 from palaver.rooms.rule_values import PreparedRoomSettings
 from palaver.signaling.media import MEDIA_RESTART_SECONDS

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from harness.nodes import Cluster, ClusterClient
-from harness.settings import node_settings
+from harness.processes.settings import node_settings
+from harness.simulation.nodes import Cluster, ClusterClient
 
 
 def say(client: ClusterClient, *ids: str) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from harness.nodes import Cluster
+from harness.simulation.nodes import Cluster
 from palaver.protocol import events
 from palaver.signaling.moves import FOLLOW_SECONDS
 

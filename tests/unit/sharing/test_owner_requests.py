@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from harness.nodes import Cluster
+from harness.simulation.nodes import Cluster
 from palaver.sharing.owner_requests import ANSWER_SECONDS
 
 

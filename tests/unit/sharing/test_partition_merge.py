@@ -7,9 +7,9 @@ from typing import Any
 import msgspec
 import pytest
 
-from harness.nodes import Cluster, ClusterClient
-from harness.plane import Refusal, Stage
-from harness.settings import node_settings
+from harness.processes.settings import node_settings
+from harness.simulation.nodes import Cluster, ClusterClient
+from harness.simulation.plane import Refusal, Stage
 from palaver.features.leases.table import held_leases
 from palaver.protocol.methods.conversation import SendMessageResult
 from palaver.rooms.participant import MAX_REPLIES, ReplyCache

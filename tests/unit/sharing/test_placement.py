@@ -6,10 +6,10 @@ from collections import Counter
 
 import pytest
 
-from harness.nodes import Cluster, ClusterClient, DelayedCluster, MediaCluster
-from harness.plane import SDP, Refusal
-from harness.settings import node_settings
-from harness.simulated_media import VirtualFuture
+from harness.processes.settings import node_settings
+from harness.simulation.nodes import Cluster, ClusterClient, DelayedCluster, MediaCluster
+from harness.simulation.plane import SDP, Refusal
+from harness.simulation.simulated_media import VirtualFuture
 from palaver.links.port import NodeIncarnation
 from palaver.rooms.capacity import NodeFullError
 from palaver.sharing import placement, wire

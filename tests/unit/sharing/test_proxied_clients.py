@@ -5,9 +5,9 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from harness.nodes import Cluster, ClusterClient
-from harness.plane import SDP, Client, Refusal, Stage
-from harness.takeover import Takeover
+from harness.histories.takeover import Takeover
+from harness.simulation.nodes import Cluster, ClusterClient
+from harness.simulation.plane import SDP, Client, Refusal, Stage
 from palaver.protocol.codec import JSON, MSGPACK, TEXT, Codec, data_frame
 from palaver.protocol.errors import ProtocolError
 from palaver.rooms.rule_values import LOCK, RoomLock

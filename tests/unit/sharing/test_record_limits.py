@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from harness.ledger import HeldDisk, run_now
-from harness.nodes import Cluster
-from harness.old_records import deletions, fill_tables, session_ends
-from harness.plane import Stage
-from harness.settings import node_settings
+from harness.inputs.old_records import deletions, fill_tables, session_ends
+from harness.processes.settings import node_settings
+from harness.simulation.ledger import HeldDisk, run_now
+from harness.simulation.nodes import Cluster
+from harness.simulation.plane import Stage
 from palaver.ledger import MemoryBanStorage, SqliteBanStorage
 from palaver.records.record_kinds import DAY, LIFTED_BAN_KIND, SESSION_ENDS_KIND
 from palaver.records.replicated_store import SWEEP_SECONDS, VersionedEntry

@@ -9,8 +9,8 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from harness.nodes import Cluster, ClusterClient
-from harness.takeover import drain
+from harness.histories.takeover import drain
+from harness.simulation.nodes import Cluster, ClusterClient
 from palaver.features.recording.feature import Recordings
 from palaver.features.recording.state import RecordingState, recorders_of, requested_id
 from palaver.recording.capacity import NodeUsage

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from harness.nodes import Cluster, Node
-from harness.settings import node_settings
-from harness.voting import NOTICE_SECONDS, Claimant, is_agreed
+from harness.processes.settings import node_settings
+from harness.simulation.nodes import Cluster, Node
+from harness.simulation.voting import NOTICE_SECONDS, Claimant, is_agreed
 
 ROOMS = [f"room-{number}" for number in range(12)]
 FEATURES_0_6 = frozenset(

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from harness.ledger import run_now
-from harness.nodes import Cluster
+from harness.simulation.ledger import run_now
+from harness.simulation.nodes import Cluster
 from palaver.records.record_kinds import KINDS
 from palaver.records.replicated_store import ReplicatedEntryStore
 from palaver.sharing import wire

@@ -8,12 +8,12 @@ from itertools import count, islice
 
 import pytest
 
-from harness.nodes import Cluster, ClusterClient, MediaCluster, WaitingClient
-from harness.offers import media, offer
-from harness.plane import SDP
-from harness.simulated_calls import SimulatedMeeting, node_of
-from harness.simulated_media import SimulatedMediaNode
-from harness.takeover import drain
+from harness.histories.takeover import drain
+from harness.inputs.offers import media, offer
+from harness.simulation.nodes import Cluster, ClusterClient, MediaCluster, WaitingClient
+from harness.simulation.plane import SDP
+from harness.simulation.simulated_calls import SimulatedMeeting, node_of
+from harness.simulation.simulated_media import SimulatedMediaNode
 from palaver.links.port import NodeIncarnation
 from palaver.rooms.participant import Participant
 from palaver.rooms.room import Room
@@ -301,7 +301,7 @@ def test_owner_translates_an_offer_only_for_a_native_engine_and_within_its_share
     monkeypatch.setattr(SimulatedMediaNode, "is_native", is_native, raising=False)
     for name in ("accept_offer", "apply_offer"):
         monkeypatch.setattr(SimulatedMediaNode, name, refuse_as(name), raising=False)
-    monkeypatch.setattr("harness.nodes.RoomRouter", partial(RoomRouter, has_time_for_sdp=lambda: has_time))
+    monkeypatch.setattr("harness.simulation.nodes.RoomRouter", partial(RoomRouter, has_time_for_sdp=lambda: has_time))
     call = Call("a", "b")
     alice = call.cluster.enter_at(call.home, "alice")
     request = alice.request("sdpOffer", transport="send", direction="send", sdp=offer(media("opus")), generation=1)

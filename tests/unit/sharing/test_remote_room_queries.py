@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from harness.nodes import Cluster, ClusterClient
-from harness.plane import Refusal
-from harness.slow_media import PendingOffer
+from harness.simulation.nodes import Cluster, ClusterClient
+from harness.simulation.plane import Refusal
+from harness.simulation.slow_media import PendingOffer
 from palaver.rooms.rights import Claims
 from palaver.signaling.ports import KeyRefreshPending
 

@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 import pytest
 
-from harness.nodes import Cluster, ClusterClient, Node
+from harness.simulation.nodes import Cluster, ClusterClient, Node
 from palaver.sharing.replica import replica_sender, replica_store
 from palaver.sharing.replica.replica_sender import ReplicaSender
 from unit.sharing.test_replicas import copies, copy_is_whole

@@ -8,10 +8,10 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from harness.nodes import Cluster, ClusterClient, DelayedCluster
-from harness.plane import SDP
-from harness.settings import node_settings
-from harness.takeover import Takeover
+from harness.histories.takeover import Takeover
+from harness.processes.settings import node_settings
+from harness.simulation.nodes import Cluster, ClusterClient, DelayedCluster
+from harness.simulation.plane import SDP
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.methods.table import METHODS
 from palaver.sharing import wire

@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from harness import memory_links
-from harness.nodes import Cluster, ClusterClient, DelayedCluster
-from harness.settings import node_settings
-from harness.simulated_media import run_coroutine
+from harness.processes.settings import node_settings
+from harness.simulation import memory_links
+from harness.simulation.nodes import Cluster, ClusterClient, DelayedCluster
+from harness.simulation.simulated_media import run_coroutine
 from palaver.signaling import message_handler
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from harness.nodes import Cluster
+from harness.simulation.nodes import Cluster
 from palaver.rooms.rights import RoleAssignment
 from palaver.rooms.rule_values import LOCK, RoomLock, Values
 from palaver.rooms.rules.room_rules import KEPT_DELETED_KEYS

@@ -9,8 +9,8 @@ from typing import Any
 import msgspec
 import pytest
 
-from harness.nodes import Cluster
-from harness.takeover import drain
+from harness.histories.takeover import drain
+from harness.simulation.nodes import Cluster
 from palaver.rooms.observer import Observer
 from palaver.webhooks.event_encoder import EventEncoder, JournalRecord
 

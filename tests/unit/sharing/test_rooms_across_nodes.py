@@ -7,9 +7,9 @@ from typing import get_args
 import msgspec
 import pytest
 
-from harness.nodes import Cluster, DelayedCluster
-from harness.plane import SDP, Refusal
-from harness.settings import node_settings
+from harness.processes.settings import node_settings
+from harness.simulation.nodes import Cluster, DelayedCluster
+from harness.simulation.plane import SDP, Refusal
 from palaver.sharing import wire
 
 

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from harness.nodes import Cluster
-from harness.plane import Client, Refusal, Stage
-from harness.settings import node_settings
+from harness.processes.settings import node_settings
+from harness.simulation.nodes import Cluster
+from harness.simulation.plane import Client, Refusal, Stage
 from palaver.protocol import events
 from palaver.records.record_kinds import DAY
 from palaver.records.replicated_store import MAX_EXCESS_ENTRIES, SWEEP_SECONDS

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from harness.nodes import MediaCluster
-from harness.simulated_calls import SimulatedMeeting, SimulatedParticipant
+from harness.simulation.nodes import MediaCluster
+from harness.simulation.simulated_calls import SimulatedMeeting, SimulatedParticipant
 from palaver.signaling.media_reachability import AVOID_SECONDS, MAX_MOVES, MOVE_WINDOW_SECONDS, WITNESSES
 
 

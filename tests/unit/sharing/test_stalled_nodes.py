@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from harness.nodes import Cluster
-from harness.plane import Refusal
-from harness.takeover import Takeover
+from harness.histories.takeover import Takeover
+from harness.simulation.nodes import Cluster
+from harness.simulation.plane import Refusal
 from palaver.links.port import NodeIncarnation
 from palaver.rooms.observer import Observer, RoomChangeEvent
 from palaver.signaling.administration import OPERATOR

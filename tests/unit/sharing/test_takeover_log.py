@@ -6,7 +6,7 @@ import logging
 
 import pytest
 
-from harness.nodes import Cluster
+from harness.simulation.nodes import Cluster
 from palaver.sharing import takeover as takeovers
 
 

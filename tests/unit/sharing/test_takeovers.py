@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from harness.nodes import ClusterClient, DelayedCluster, MediaCluster
-from harness.plane import SDP, Refusal
-from harness.relay_scenario import count_native_messages
-from harness.takeover import FAULTS, KNOWN, Takeover, drain
+from harness.histories.takeover import FAULTS, KNOWN, Takeover, drain
+from harness.simulation.nodes import ClusterClient, DelayedCluster, MediaCluster
+from harness.simulation.plane import SDP, Refusal
+from harness.simulation.relay_scenario import count_native_messages
 from palaver.features.livekit_data.feature import DataClients
 from palaver.protocol.methods.media_control import MuteTarget
 from palaver.rooms.rule_values import LOCK, RoomLock

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from harness.nodes import ClusterClient
-from harness.webhook_cluster import WebhookCluster
+from harness.simulation.nodes import ClusterClient
+from harness.simulation.webhook_cluster import WebhookCluster
 
 
 def two() -> tuple[WebhookCluster, str, str, ClusterClient]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from harness.nodes import Cluster, Node
+from harness.simulation.nodes import Cluster, Node
 from palaver.features.leases.table import held_leases
 from palaver.protocol.close_codes import CloseCode
 

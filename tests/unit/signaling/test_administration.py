@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from harness.plane import Client, Refusal, Stage
+from harness.simulation.plane import Client, Refusal, Stage
 from palaver.errors import StartError
 from palaver.ledger import MemoryBanStorage, SqliteBanStorage
 from palaver.protocol.close_codes import CloseCode

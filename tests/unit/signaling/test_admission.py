@@ -7,10 +7,10 @@ from typing import Any
 import msgspec
 import pytest
 
-from harness.crowd import EventIgnoringClient
-from harness.plane import Client, Refusal, Stage
-from harness.settings import node_settings
-from harness.suites import for_release
+from harness.inputs.crowd import EventIgnoringClient
+from harness.processes.settings import node_settings
+from harness.simulation.plane import Client, Refusal, Stage
+from harness.suite.suites import for_release
 from palaver.settings import LimitSettings
 from palaver.signaling.admission import CALM_UPDATES, RATE_CLASSES, SHED_AFTER_MS, SHEDDING
 from palaver.signaling.message import RateLimitTable

@@ -9,9 +9,9 @@ from typing import Any
 import msgspec
 import pytest
 
-from harness.plane import SDP, Client, Stage
-from harness.relay_scenario import NullTracer, count_framed_events
-from harness.slow_media import SlowMedia
+from harness.simulation.plane import SDP, Client, Stage
+from harness.simulation.relay_scenario import NullTracer, count_framed_events
+from harness.simulation.slow_media import SlowMedia
 from palaver.protocol.types import Candidate
 
 LINE = "candidate:1 1 udp 2130706431 192.0.2.1 54321 typ host"

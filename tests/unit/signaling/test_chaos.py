@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from harness.plane import Client, Refusal, Stage
-from harness.settings import node_settings
+from harness.processes.settings import node_settings
+from harness.simulation.plane import Client, Refusal, Stage
 
 
 @pytest.fixture

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from harness.plane import SDP, Refusal, Stage
-from harness.slow_media import SlowMedia
+from harness.simulation.plane import SDP, Refusal, Stage
+from harness.simulation.slow_media import SlowMedia
 
 MICROPHONE = {"transport": "t", "kind": "audio", "source": "microphone"}
 

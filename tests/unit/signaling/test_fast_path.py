@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from harness.plane import Client, Stage
+from harness.simulation.plane import Client, Stage
 from unit.signaling.test_peer_to_peer import offer
 
 

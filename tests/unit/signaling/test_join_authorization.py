@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from harness.plane import Client, Refusal, Stage, make_plane
+from harness.simulation.plane import Client, Refusal, Stage, make_plane
 from palaver.features.recording.state import RecordingState
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.joins import JoinAuthorizationRequest, JoinAuthorizationResponse, JoinGrants

@@ -9,9 +9,9 @@ import jwt
 import msgspec
 import pytest
 
-from harness.nodes import Cluster
-from harness.plane import SDP, Client, Stage
-from harness.settings import KEY_ID, SECRET
+from harness.processes.settings import KEY_ID, SECRET
+from harness.simulation.nodes import Cluster
+from harness.simulation.plane import SDP, Client, Stage
 
 HALF = "see you \ud83d"
 WHOLE = "see you \ufffd"

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from harness.plane import SDP, Client, Refusal, Stage
-from harness.slow_media import QuietMedia
+from harness.simulation.plane import SDP, Client, Refusal, Stage
+from harness.simulation.slow_media import QuietMedia
 from palaver.rooms.tracks import SfuTransportId
 from palaver.signaling.ports import BadSdp, SdpWithConsumerMids
 

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from harness.plane import SDP, Client, Refusal, Stage
-from harness.slow_media import PendingOffer, QuietMedia
+from harness.simulation.plane import SDP, Client, Refusal, Stage
+from harness.simulation.slow_media import PendingOffer, QuietMedia
 from palaver.rooms.tracks import SfuTransportId
 from palaver.settings import LimitSettings
 from palaver.signaling.ports import BadSdp, SdpWithConsumerMids

@@ -9,8 +9,8 @@ from typing import Any
 import msgspec
 import pytest
 
-from harness.plane import SDP, Client, Refusal, Stage
-from harness.slow_media import SlowMedia
+from harness.simulation.plane import SDP, Client, Refusal, Stage
+from harness.simulation.slow_media import SlowMedia
 
 
 def send(client: Client, text: str | bytes) -> Any:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from harness.plane import Client, Stage
+from harness.simulation.plane import Client, Stage
 from unit.signaling.test_moderation_and_limit_edge_cases import microphone
 
 

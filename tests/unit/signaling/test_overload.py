@@ -7,7 +7,7 @@ import json
 
 import pytest
 
-from harness.plane import Client, Refusal, Stage
+from harness.simulation.plane import Client, Refusal, Stage
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.session import KEEP_WAITING_SECONDS
 from palaver.rooms.session_manager import MAX_GRACE_EXTENSION_SECONDS

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from harness.plane import Client, Refusal, Stage
+from harness.simulation.plane import Client, Refusal, Stage
 
 MICROPHONE = {"transport": "t", "kind": "audio", "source": "microphone"}
 CAMERA = {"transport": "t", "kind": "video", "source": "camera"}

@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from harness.plane import SDP, Client, Refusal, Stage
-from harness.settings import node_settings
+from harness.processes.settings import node_settings
+from harness.simulation.plane import SDP, Client, Refusal, Stage
 
 
 @pytest.fixture

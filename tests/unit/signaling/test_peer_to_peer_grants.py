@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from harness.offers import data_channel, media, offer, section_summaries
-from harness.plane import Client, Refusal, Stage
+from harness.inputs.offers import data_channel, media, offer, section_summaries
+from harness.simulation.plane import Client, Refusal, Stage
 from palaver.native import OfferAnswer
 
 CALL = offer(media("opus", "a=sendrecv"), media("VP8", "a=sendrecv"))

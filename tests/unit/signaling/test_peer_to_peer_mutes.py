@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from harness.plane import SDP, Client, Stage
+from harness.simulation.plane import SDP, Client, Stage
 
 MICROPHONE = {"transport": "p2p", "kind": "audio", "source": "microphone"}
 

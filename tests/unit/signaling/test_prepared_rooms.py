@@ -9,8 +9,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from harness.nodes import Cluster
-from harness.plane import Refusal, Stage
+from harness.simulation.nodes import Cluster
+from harness.simulation.plane import Refusal, Stage
 from palaver.admin.schemas import PrepareRoomBody, RoomBody
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.errors import ProtocolError

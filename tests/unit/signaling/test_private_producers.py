@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from harness.plane import Client, Refusal, Stage
-from harness.slow_media import QuietMedia
+from harness.simulation.plane import Client, Refusal, Stage
+from harness.simulation.slow_media import QuietMedia
 from palaver.signaling.ports import SdpWithConsumerMids
 
 CAMERA = {"transport": "t", "kind": "video", "source": "camera"}

@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from harness.plane import Client, Refusal, Stage
+from harness.simulation.plane import Client, Refusal, Stage
 from palaver.sharing.replica.continuation import continue_room
 from palaver.sharing.replica.snapshot import Snapshot, take_snapshot
 

@@ -7,8 +7,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from harness.plane import Client, Refusal, Stage
-from harness.settings import node_settings
+from harness.processes.settings import node_settings
+from harness.simulation.plane import Client, Refusal, Stage
 from palaver.protocol.webhooks import WebhookQuality
 from palaver.rooms.observer import RoomChangeEvent
 from palaver.rooms.participant import STATS_BYTES, mean_opinion_score

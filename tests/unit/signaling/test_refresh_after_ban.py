@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from harness.plane import Client, Refusal, Stage
+from harness.simulation.plane import Client, Refusal, Stage
 
 EPOCH = 1_700_000_000
 

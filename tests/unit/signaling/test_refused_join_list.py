@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from harness.clock import Clock
+from harness.simulation.clock import Clock
 from palaver.signaling.admission import MAX_REFUSALS_LISTED, MAX_REFUSALS_PER_ADDRESS, REFUSAL_SECONDS, RefusedJoins
 
 pytestmark = pytest.mark.untimed

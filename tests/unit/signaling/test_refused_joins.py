@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from harness.plane import SDP, Client, Refusal, Stage
-from harness.slow_media import SlowMedia
+from harness.simulation.plane import SDP, Client, Refusal, Stage
+from harness.simulation.slow_media import SlowMedia
 from palaver.records.bans import BanRecord
 
 

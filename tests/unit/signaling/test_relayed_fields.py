@@ -12,8 +12,8 @@ import msgspec
 import msgspec.inspect
 import pytest
 
-from harness.plane import SDP, Client, Stage
-from harness.relay_scenario import NullTracer, without_nulls
+from harness.simulation.plane import SDP, Client, Stage
+from harness.simulation.relay_scenario import NullTracer, without_nulls
 from palaver.protocol.methods.table import METHODS
 from palaver.protocol.request import Request
 

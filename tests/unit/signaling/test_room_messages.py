@@ -7,8 +7,8 @@ from typing import Any
 import msgspec
 import pytest
 
-from harness.plane import Client, Refusal, Stage
-from harness.settings import node_settings
+from harness.processes.settings import node_settings
+from harness.simulation.plane import Client, Refusal, Stage
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.conversation import SendMessage
 from palaver.signaling.administration import OPERATOR

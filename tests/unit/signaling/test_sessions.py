@@ -7,8 +7,8 @@ from unittest.mock import ANY
 import msgspec
 import pytest
 
-from harness.plane import Client, Refusal, Stage
-from harness.settings import KEY_ID, SECRET, node_settings
+from harness.processes.settings import KEY_ID, SECRET, node_settings
+from harness.simulation.plane import Client, Refusal, Stage
 from palaver.auth.tokens import mint
 
 

@@ -9,8 +9,8 @@ import hmac
 import jwt
 import pytest
 
-from harness.plane import Client, Refusal, Stage
-from harness.settings import KEY_ID, SECRET, node_settings
+from harness.processes.settings import KEY_ID, SECRET, node_settings
+from harness.simulation.plane import Client, Refusal, Stage
 from palaver.auth.tokens import NO_RENEWAL_LIMIT, mint_for_room
 from palaver.features.agents.feature import Agents
 from palaver.features.recording.state import RecordingState

@@ -9,8 +9,8 @@ from typing import Any
 import msgspec
 import pytest
 
-from harness.plane import Client, Stage
-from harness.settings import node_settings
+from harness.processes.settings import node_settings
+from harness.simulation.plane import Client, Stage
 from palaver.observe.logs import configure
 from palaver.settings import LogSettings
 

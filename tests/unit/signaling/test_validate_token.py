@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from harness.plane import Client, Refusal, Stage
-from harness.settings import node_settings
+from harness.processes.settings import node_settings
+from harness.simulation.plane import Client, Refusal, Stage
 
 REQUESTS: dict[str, tuple[str, dict[str, Any]]] = {
     "publish": ("createProducer", {"transport": "t", "kind": "video", "source": "camera"}),

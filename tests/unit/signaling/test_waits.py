@@ -8,7 +8,7 @@ import weakref
 
 import pytest
 
-from harness.plane import Refusal, Stage
+from harness.simulation.plane import Refusal, Stage
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.room_admin import LockRoom
 from palaver.signaling.message import Message, Outcome, Resume, Step, Wait

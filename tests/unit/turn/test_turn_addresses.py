@@ -2,7 +2,7 @@
 
 import pytest
 
-from harness.settings import node_settings
+from harness.processes.settings import node_settings
 from palaver.client.ice_servers import choose_ice_servers
 from palaver.settings import remarks
 from palaver.settings.rules import broken_rules

@@ -1,6 +1,6 @@
 """Keys and revocations of the built-in TURN servers."""
 
-from harness.settings import node_settings
+from harness.processes.settings import node_settings
 from palaver.ledger import MemoryBanStorage
 from palaver.records.replicated_store import ReplicatedEntryStore
 from palaver.settings import LiveSettings

@@ -7,7 +7,7 @@ from typing import Any
 
 import msgspec
 
-from harness.plane import Stage
+from harness.simulation.plane import Stage
 from palaver.rooms.observer import RoomChangeEvent
 from palaver.webhooks.event_encoder import EventEncoder, JournalRecord, RoomIncarnation
 

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from harness.waiting import TIMEOUT_SECONDS
+from harness.suite.waiting import TIMEOUT_SECONDS
 from palaver.settings import WebhookSettings
 from palaver.webhooks import delivery
 from palaver.webhooks.http_delivery import MAX_RETRY_AFTER_SECONDS, HttpEventSender, parse_retry_after

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 import pytest
 
-from harness.waiting import TIMEOUT_SECONDS
+from harness.suite.waiting import TIMEOUT_SECONDS
 from palaver.tasks import cancel_and_wait
 from palaver.webhooks import recorder as module
 from palaver.webhooks.event_encoder import JournalRecord, RoomIncarnation

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import msgspec
 
-from harness.waiting import TIMEOUT_SECONDS
+from harness.suite.waiting import TIMEOUT_SECONDS
 from palaver.node.event_delivery import abandoned_journals
 from palaver.rooms.observer import RoomChangeEvent, RoomIncarnation
 from palaver.settings import EventSettings, NodeSettings, Settings, WebhookSettings, Worker, worker_settings

@@ -1,0 +1,1 @@
+"""Chromium and Firefox, and the pages and calls that tests run in them."""

@@ -1,0 +1,1 @@
+"""Deployments from deploy/ and the manual: systemd, containers, Compose and the Helm chart."""

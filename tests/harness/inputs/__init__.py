@@ -1,0 +1,1 @@
+"""Sample, random and costly inputs: requests, SDP, ICE candidates, settings and stored records."""

@@ -1,0 +1,1 @@
+"""Ports, network namespaces, NATs and shaped links, and the shared tests of the links between nodes."""

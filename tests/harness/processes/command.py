@@ -1,0 +1,53 @@
+"""Execution of the `palaver` command, to its end or beside a test. `harness.processes.process` starts nodes."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+from harness.suite.waiting import TIMEOUT_SECONDS
+
+
+def clean_environ(**more: str) -> dict[str, str]:
+    """Return the environment of this process without PALAVER_ variables, plus `more`."""
+    return {name: value for name, value in os.environ.items() if not name.startswith("PALAVER_")} | more
+
+
+def palaver(*arguments: str, code: int = 0, python: Path | str = sys.executable) -> str:
+    """Run the command and return its stdout. If `code` is not 0, expect that exit code, and return stderr, too."""
+    done = run(*arguments, python=python)
+    assert done.returncode == code, done.stdout + done.stderr
+    return done.stdout if code == 0 else done.stdout + done.stderr
+
+
+def palaver_in_process(*arguments: str, code: int = 0) -> str:
+    """Run the command in this process, which saves the start of Python. Return the output and the error.
+
+    Use this function to prepare or inspect a test. Tests of a command itself use `palaver`.
+    """
+    # Fork servers and benchmarks import this module, and need none of these.
+    from typer.testing import CliRunner
+
+    from palaver.cli.app import build_app
+    from palaver.errors import PalaverError
+
+    result = CliRunner().invoke(build_app(), arguments)
+    assert result.exit_code == code, (result.output, result.exception)
+    return result.stdout + (str(result.exception) if isinstance(result.exception, PalaverError) else "")
+
+
+def run(*arguments: str, python: Path | str = sys.executable, **variables: str) -> subprocess.CompletedProcess[str]:
+    """Run the command and return its result. `variables` are added to the environment."""
+    command = [str(python), "-m", "palaver.cli", *arguments]
+    return subprocess.run(
+        command, env=clean_environ(**variables), capture_output=True, text=True, timeout=2 * TIMEOUT_SECONDS
+    )
+
+
+async def start_palaver(*arguments: str) -> asyncio.subprocess.Process:
+    """Start the command beside a node that runs in the event loop of the test."""
+    command, pipe = (sys.executable, "-m", "palaver.cli", *arguments), asyncio.subprocess.PIPE
+    return await asyncio.create_subprocess_exec(*command, stdout=pipe, stderr=pipe, env=clean_environ())

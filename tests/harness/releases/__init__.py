@@ -1,0 +1,1 @@
+"""Wheels, first runs and earlier releases, and the programs that tests run in those installations."""

@@ -1,0 +1,1 @@
+"""Signaling planes, clusters, links and media nodes without sockets, in virtual time."""

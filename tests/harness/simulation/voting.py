@@ -1,0 +1,104 @@
+"""Operations on the voters of a simulated cluster, and claimants of leases that bypass rooms and clients."""
+
+from __future__ import annotations
+
+from itertools import pairwise
+
+from harness.simulation.nodes import Cluster
+from palaver.features.leases.reservations import MAX_HOLD_SECONDS, LeaseRequest
+from palaver.sharing.voting.majority import Majority
+
+NOTICE_SECONDS = 2.5
+"""Time in which all nodes notice a partition or its end, in seconds."""
+
+
+def expecting(machines: int, base: type[Cluster] = Cluster) -> type[Cluster]:
+    return type("Expecting", (base,), {"expected_machines": machines})
+
+
+def majority_at(cluster: Cluster, name: str) -> Majority:
+    return cluster.nodes[name].router.majority
+
+
+def majority(cluster: Cluster) -> set[str]:
+    return {name for name in cluster.others() if not majority_at(cluster, name).is_minority}
+
+
+def voters(cluster: Cluster, name: str) -> str:
+    return "".join(majority_at(cluster, name).voter_names)
+
+
+def leader(cluster: Cluster) -> str:
+    (name,) = (
+        name for name in cluster.others() if majority_at(cluster, name).consensus.leader == cluster.nodes[name].member
+    )
+    return name
+
+
+def is_agreed(cluster: Cluster) -> bool:
+    return all(majority_at(cluster, name).is_agreed for name in cluster.others())
+
+
+def split(cluster: Cluster, *side: str, seconds: float = NOTICE_SECONDS) -> None:
+    cluster.partition(side, [name for name in cluster.nodes if name not in side])
+    cluster.advance(seconds)
+
+
+def restart(cluster: Cluster, name: str) -> None:
+    """Start a node's next process on the side of the partition that the node was on."""
+    cluster.start(name)
+    cluster.partition(*cluster._sides)
+
+
+def stop_orderly(cluster: Cluster, *names: str) -> None:
+    for name in names:
+        majority_at(cluster, name).leave()
+    deadline = cluster.now + 2
+    cluster.advance(0.02)
+    while cluster.now < deadline and any(majority_at(cluster, name).awaits_handover for name in names):
+        cluster.advance(0.02)
+    for name in names:
+        cluster.kill(name)
+
+
+class Claimant:
+    """Client that keeps claiming one lease at its node, as if that node owned the room, and follows the rules for holders."""
+
+    def __init__(self, cluster: Cluster, node: str, lease: str = "wheel") -> None:
+        self._cluster, self.node, self._lease = cluster, node, lease
+        self.holds: dict[int, tuple[float, float]] = {}
+        """Beginning and end of each hold, by fencing number."""
+        self._number = self._highest = 0
+        self._claim()
+
+    @property
+    def is_holder(self) -> bool:
+        return self._number in self.holds and self.holds[self._number][1] > self._cluster.now
+
+    def _claim(self) -> None:
+        cluster, node, sent_at = self._cluster, self._cluster.nodes[self.node], self._cluster.now
+        cluster.clock.later(1.0, self._claim)
+        if not node.runs:
+            return
+        is_renewal = self.is_holder
+        if not is_renewal:
+            self._number = max(self._highest + 1, int(node.plane.wall() * 1e6))
+        number, holder = self._number, f"{self.node} {self._number}"
+
+        def finish(is_won: bool, highest: int) -> None:
+            self._highest = max(self._highest, highest)
+            if is_won and node.runs and number == self._number and is_renewal == self.is_holder:
+                self.holds[number] = self.holds.get(number, [cluster.now])[0], sent_at + MAX_HOLD_SECONDS
+
+        request = LeaseRequest(
+            "renew" if is_renewal else "grant", "room", self._lease, holder, number, MAX_HOLD_SECONDS
+        )
+        node.router.majority.vote(request, finish)
+
+
+def assert_one_holder_at_a_time(claimants: list[Claimant]) -> None:
+    holds = sorted((span, number) for claimant in claimants for number, span in claimant.holds.items())
+    assert holds
+    for ((_, end), number), ((beginning, _), next_number) in pairwise(holds):
+        assert end <= beginning, f"two holders: {holds}"
+        assert number < next_number, f"a falling number: {holds}"

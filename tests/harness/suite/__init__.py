@@ -1,0 +1,1 @@
+"""Pytest plugins, markers and timeouts, which select and run the tests."""
