@@ -7,7 +7,7 @@ import math
 from abc import ABC, abstractmethod
 from collections import Counter, defaultdict
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from functools import partial
 from itertools import islice, takewhile
 from typing import Any, Final, Generic, Protocol, TypeVar
@@ -76,6 +76,18 @@ class ReplicatedStore(ABC, Generic[R]):
         """Callback for the records that this node has changed, once they are in force."""
         self.has_others: Callable[[], bool] = lambda: False
         """Whether other nodes are linked, which apply a change later than this node."""
+
+    @contextmanager
+    def batch(self) -> Iterator[None]:
+        """Pass the changes of a `with` block to `on_local_change` together, at its end. The block must not wait."""
+        changed: list[R] = []
+        report, self.on_local_change = self.on_local_change, lambda records: changed.extend(records)
+        try:
+            yield
+        finally:
+            self.on_local_change = report
+            if changed:
+                report(changed)
 
     @abstractmethod
     def _prepare_write(self, records: list[R]) -> Write:

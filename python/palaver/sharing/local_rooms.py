@@ -39,6 +39,9 @@ first."""
 ROOMS_PER_TICK: Final = 50
 """Number of rooms that `give_up_rooms` moves in one call, so that the event loop does not stall."""
 
+SAVED_AT_ONCE: Final = 100
+"""Number of rooms whose saved rules are sent to the members together. Saving them takes about 10 ms."""
+
 
 @dataclass(eq=False, repr=False, kw_only=True)
 class LocalRooms:
@@ -253,9 +256,11 @@ class LocalRooms:
         sessions = self.plane.sessions
 
         def steps() -> Steps:
-            for name in [*self.open_rooms]:
-                if (room := sessions.find_room(name)) is not None:
-                    self.plane.rule_store.save(room)
+            names = [*self.open_rooms]
+            for start in range(0, len(names), SAVED_AT_ONCE):
+                with self.plane.register.batch():
+                    for room in filter(None, map(sessions.find_room, names[start : start + SAVED_AT_ONCE])):
+                        self.plane.rule_store.save(room)
                 yield
             on_saved()
 

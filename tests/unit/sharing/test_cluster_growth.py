@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from harness.simulation.machine_stop import Machines
 
 
@@ -17,6 +19,29 @@ def messages_of_bystander(machines: int) -> int:
 
 def test_stop_costs_a_bystander_one_census_round_and_nothing_else_that_grows_with_the_cluster() -> None:
     assert messages_of_bystander(8) <= messages_of_bystander(5)
+
+
+@pytest.mark.slow
+@pytest.mark.untimed
+def test_saved_rules_reach_a_bystander_in_batches_when_an_empty_node_stops() -> None:
+    def count_messages(rooms: int) -> int:
+        cluster = Machines(5, 1)
+        for name in ("2-0", "3-0", "4-0"):
+            cluster.nodes[name].router.roster.set_status(weight=0)
+        cluster.advance(1.0)
+        for number in range(rooms):
+            cluster.enter_at("0-0", f"person-{number}", f"room-{number}", role="owner").call(
+                "updateRoom", attributes={"topic": "roses"}
+            )
+        cluster.advance(1.0)
+        bystander, received = cluster.nodes["2-0"], []
+        handle = bystander.router.received
+        bystander.router.received = lambda member, messages: (received.extend(messages), handle(member, messages))
+        cluster.stop_machine()
+        assert all(bystander.plane.rule_store.find(f"room-{number}").saved for number in range(rooms))
+        return len(received)
+
+    assert count_messages(600) <= 1.5 * count_messages(0)
 
 
 def test_claims_for_the_rooms_of_a_killed_node_travel_in_batches() -> None:
