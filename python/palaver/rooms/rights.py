@@ -374,14 +374,19 @@ class MediaRights(Struct, frozen=True):
     @classmethod
     def of(cls, grants: Grants, role: Role) -> MediaRights:
         """Derive the media permissions from grants and role. A kind may be sent if the grants allow one of its sources."""
+        is_receive_only = role == "observer" or grants.hidden
+        sends_all = grants.can_publish and grants.can_publish_data and not grants.can_publish_sources
+        if sends_all and grants.can_subscribe and not is_receive_only:  # nearly all participants
+            return UNRESTRICTED
         sends = frozenset(
             kind for kind, sources in SOURCES_OF.items() if any(grants.may_publish(source) for source in sources)
         )
-        is_receive_only = role == "observer" or grants.hidden
         return cls(frozenset() if is_receive_only else sends, _KINDS if grants.can_subscribe else frozenset())
 
     def limited_by(self, other: MediaRights) -> MediaRights:
         """Return the kinds of media that can flow to and from a peer with the rights `other`: one sends, the other receives."""
+        if self is other is UNRESTRICTED:
+            return self
         return MediaRights(self.sends & other.receives, self.receives & other.sends)
 
 
