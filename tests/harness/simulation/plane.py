@@ -171,8 +171,9 @@ class Client:
     def _see(self, event: dict[str, Any]) -> None:
         """Record an event, and assert that `prev` is the previous event and `seq` rises."""
         params = event["params"]
-        assert list(params)[:3] == ["epoch", "seq", "prev"]
-        if self.seq:  # `seq` is known after the join reply
+        is_numbered = event["method"] != "recordingProblem"
+        assert (list(params)[:3] == ["epoch", "seq", "prev"]) == is_numbered
+        if self.seq and is_numbered:  # `seq` is known after the join reply
             assert params["prev"] == self.seq, f"a gap: {self.seq} then {event}"
             assert params["seq"] > self.seq
             self.seq = params["seq"]

@@ -33,7 +33,8 @@ class _ReplyResult(Struct):
 
 
 class _EventParams(Struct):
-    seq: int
+    seq: int | None = None
+    """None for an event that the room's log does not keep."""
 
 
 class _MessageFields(Struct):
@@ -58,10 +59,13 @@ _READERS: Final[dict[bool, tuple[Any, Any]]] = {
 
 
 def tracked_frames(frames: list[bytes]) -> list[bytes]:
-    """Return the frames that a ResumePoint must record: all except the events that a later event follows."""
+    """Return the frames that a ResumePoint must record: all except the numbered events that another one follows."""
     _, decode = _READERS[codec_of(frames[0]) is MSGPACK]
     messages = [decode(payload_of(frame)) for frame in frames]
-    is_event = [type(message) is not list and message.params is not UNSET for message in messages]
+    is_event = [
+        type(message) is not list and message.params is not UNSET and message.params.seq is not None
+        for message in messages
+    ]
     return [
         frame
         for frame, this, following in zip(frames, is_event, [*is_event[1:], False], strict=True)
@@ -109,7 +113,7 @@ class ResumePoint(RequestTracker):
         messages = self._decode_messages(payload_of(frame))
         for reply in messages if type(messages) is list else (messages,):
             if reply.params is not UNSET:
-                self.last_seq = reply.params.seq
+                self.last_seq = self.last_seq if reply.params.seq is None else reply.params.seq
                 continue
             self.unanswered.pop(reply.id, None)
             if reply.result is not UNSET and type(reply.result.session) is _IdField:
