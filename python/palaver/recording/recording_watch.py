@@ -63,7 +63,8 @@ class RecordingWatch:
         `waiting` has the reason why a recorder cannot start yet, and `launched_at` the time at which this node has launched
         a recorder, both by recording id.
         """
-        rooms, now = self._sessions.features.rooms_with[RecordingState], self._sessions.now()
+        recorded, now = self._sessions.features.rooms_with[RecordingState], self._sessions.now()
+        rooms = {id: room for id, room in recorded.items() if room.part(RecordingState).is_watched}
         self._worked_at = {id: max(self._worked_at.get(id, now), _worked_at(room, now)) for id, room in rooms.items()}
         notified, self._notified = self._notified, {}
         self._update_probes()

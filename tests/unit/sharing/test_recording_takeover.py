@@ -15,6 +15,7 @@ from palaver.features.recording.feature import Recordings
 from palaver.features.recording.state import RecordingState, recorders_of, requested_id
 from palaver.recording.capacity import NodeUsage
 from palaver.recording.recorders import RecorderManager
+from palaver.recording.recording_watch import RecordingWatch
 from palaver.rooms.room import Room
 from palaver.settings import LiveSettings, RecordingSettings
 from palaver.signaling.administration import OPERATOR
@@ -162,3 +163,25 @@ def test_recorder_of_an_earlier_recording_does_not_set_the_end_reason(cluster: C
     call.stop_recording()
     cluster.pump()
     assert [event.get("reason", "") for event in call.alice.take("recordingEnded")] == [""]
+
+
+@pytest.mark.parametrize("binary", [False, True])
+def test_forwarded_moderator_is_told_of_a_problem_and_keeps_its_events_through_a_takeover(binary: bool) -> None:
+    """The application's own recorder reports the problem, so the next owner knows of no end before the next report."""
+    cluster = Cluster("a", "b", "c")
+    cluster.enter_at("a", "ada")
+    owner, successor = cluster.owner(), cluster.successor()
+    (home,) = cluster.nodes.keys() - {owner, successor}
+    moderator = cluster.enter_at(home, "mona", role="owner", binary=binary)
+    cluster.enter_at(home, "recorder", recorder=True).call("reportRecording", problem="the disk is full")
+
+    def announced_by(node: str) -> list[str]:
+        RecordingWatch(cluster.nodes[node].plane.sessions, AsyncMock()).check({}, {})
+        cluster.advance(0.5)
+        return [event["problem"] for event in moderator.take("recordingProblem")]
+
+    assert announced_by(owner) == ["the disk is full"]
+    cluster.kill(owner)
+    cluster.advance(1.0)
+    assert announced_by(successor) == []
+    assert moderator.call("roomInfo")["room"]["recorded"]

@@ -141,7 +141,10 @@ def test_every_room_field_is_replicated_or_explicitly_excluded(stage: Stage) -> 
 
 
 SAVED_AND_LOCAL = {
-    RecordingState: ({"requested_id", "status", "store", "problem"}, {"reports", "_end_reason", "_replaced"}),
+    RecordingState: (
+        {"requested_id", "status", "store", "problem"},
+        {"reports", "is_watched", "_end_reason", "_replaced"},
+    ),
     RoomJobs: ({"by_id"}, {"_host"}),
     Heartbeats: (set(), {"by_peer"}),
     RoomLeases: ({"table"}, {"_host", "_sessions", "_timer"}),

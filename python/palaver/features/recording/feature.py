@@ -49,9 +49,9 @@ class Recordings(SignalingFeature):
 def _follow_decision(change: RuleEffect) -> None:
     """Stop all other recordings, and continue the wanted one unless its recorder has left this copy."""
     room, remote, wanted = change.room, change.remote, change.values[RECORDING]
-    if not wanted:
+    if not wanted and requested_id(room):
         room.part(RecordingState).request("")
-    elif wanted != requested_id(room):
+    elif wanted and wanted != requested_id(room):
         if remote is None or remote.record.recording != wanted or remote.peer_of.get(wanted) in room.departed.reasons:
             return
         record: RecordingRecord = remote.record

@@ -40,5 +40,5 @@ class RecordingHandler:
         room, participant = message.room_and_participant
         if not participant.grants.recorder:
             raise ProtocolError("forbidden", "only a recorder can report on a recording", need="recorder")
-        room.part(RecordingState).reports[participant.peer] = (params.problem, self._recordings.sessions.now())
+        room.part(RecordingState).record_report(participant, params.problem, self._recordings.sessions.now())
         return Empty()

@@ -59,6 +59,8 @@ class RecordingState(RoomPart):
         """Reason why media do not reach the disk or the store at present, as last announced."""
         self.reports: dict[str, tuple[str, float]] = {}
         """Problem and time of each recorder's latest report, by peer id. Not replicated, because reports are repeated."""
+        self.is_watched = False
+        """Whether this node has had a request or a report, without which it cannot tell whether `problem` has ended."""
         self._end_reason = ""
         """Cause of an unexpected end that the recorder has reported, kept until the recorder leaves."""
         self._replaced: Participant | None = None
@@ -72,7 +74,11 @@ class RecordingState(RoomPart):
     def request(self, id: str, status: Mix | None = None, store: S3Store | None = None) -> None:
         """Set the id of the recording that the node must start. An empty id withdraws the request."""
         self.requested_id, self.status, self.store = id, status, store
+        self.is_watched |= bool(id)
         self.room.mark_changed("")
+
+    def record_report(self, recorder: Participant, problem: str, now: float) -> None:
+        self.reports[recorder.peer], self.is_watched = (problem, now), True
 
     def set_problem(self, problem: str) -> None:
         self.problem = problem
