@@ -1,6 +1,6 @@
 """Interface between a room and the features that it may use, such as leases, recordings and agents.
 
-A `Feature` exists once in a node, and creates its `RoomPart` in a room at the first use. An ordinary call has no parts.
+A `Feature` exists once in a node. A room gets the feature's `RoomPart` at its first use, and has no parts until then.
 """
 
 from __future__ import annotations
@@ -136,7 +136,7 @@ class RoomPart:
         """Adopt the state of the other side of a partition, before the room adopts that side's participants."""
 
     def finish_merge(self, copy: RoomCopy) -> None:
-        """Adopt the state of the other side that refers to its participants."""
+        """Adopt the state of the other side that refers to its participants. Also called if `is_in` is false for the copy."""
 
     def close(self) -> None:
         """Cancel this part's timers, because the room has closed or has moved to another node."""

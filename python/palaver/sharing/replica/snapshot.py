@@ -8,7 +8,7 @@ from operator import attrgetter, itemgetter
 from typing import Any, Final, Literal, TypeVar, cast, get_args
 from zlib import crc32
 
-from msgspec import Struct, field
+from msgspec import NODEFAULT, Struct, field, structs
 from msgspec.structs import replace
 
 from palaver.features.agents.jobs import Job
@@ -280,11 +280,9 @@ UNUSED_FIELDS: Final[dict[str, Any]] = {
 }
 """Empty values for the fields of a RoomRecord that release 0.7 decodes, but does not need."""
 NO_PARTS: Final[dict[str, Any]] = {
-    "recording": "",
-    "recording_status": None,
-    "recording_store": None,
-    "recording_problem": "",
-    "jobs": {},
+    info.name: info.default_factory() if info.default is NODEFAULT else info.default
+    for info in structs.fields(RoomRecord)
+    if not (info.required or hasattr(Room, info.name) or info.name in UNUSED_FIELDS)
 }
 """Values of the fields of a RoomRecord that `RoomPart.save` returns, for a room without that part."""
 NO_PARTICIPANT_PARTS: Final[dict[str, Any]] = {"data_client": None}
