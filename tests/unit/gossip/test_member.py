@@ -208,7 +208,10 @@ async def test_failed_start_of_a_cluster_member_names_its_cause(tmp_path: Path) 
         taken = int(first.address.rpartition(":")[2])
         for member, reason in (
             (ClusterMember(settings, name="b", directory=tmp_path / "a"), r"a/view/lock: the file is already open"),
-            (ClusterMember(settings, name="b", directory=tmp_path / "damaged"), r"damaged/view: .* is damaged"),
+            (
+                ClusterMember(settings, name="b", directory=tmp_path / "damaged"),
+                r"damaged/view/incarnation: .* is damaged",
+            ),
             (
                 ClusterMember(ClusterSettings(enabled=True, port=taken), name="b"),
                 rf"cannot listen on 127.0.0.1:{taken}: the port is taken; .* another cluster.port",
