@@ -362,7 +362,7 @@ class Participant(Struct, eq=False):
         for transport in self.transports.values():
             if transport.measurement is not None and transport.state != "failed":
                 direction = transport.direction
-                if transport.id in receiving:  # LiveKit's clients also send on this transport
+                if transport.id in receiving:  # some clients also send on this transport
                     direction = None if direction == "send" and self.producers else "recv"
                 is_downlink_measured |= direction != "send"
                 losses[direction] = max(losses[direction], transport.measurement[0])

@@ -14,6 +14,7 @@ import sys
 from palaver.cluster import ClusterMember
 from palaver.links.nats.member import NatsMembership
 from palaver.links.port import Links, NodeIncarnation
+from palaver.links.tcp import ClusterLinks
 from palaver.node.membership import Membership, links_of
 from palaver.settings.groups import ClusterSettings
 
@@ -62,7 +63,10 @@ def member_at(where: str) -> Membership:
 async def main(where: str) -> None:
     member = member_at(where)
     await member.start()
-    links = links_of(member)
+    if isinstance(member, ClusterMember):
+        links = ClusterLinks(member, pings_quiet_members=True, allows_dormancy=True)
+    else:
+        links = links_of(member)
     print(json.dumps({"node": links.me.node, "life": links.me.life}), flush=True)
     links.listen(MessageSender(links))
     await asyncio.Event().wait()

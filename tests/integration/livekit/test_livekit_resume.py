@@ -190,7 +190,7 @@ async def test_livekit_client_joins_again_only_if_its_track_was_lost_with_the_ro
         sid = f"TR_{await ann.publish()}" if is_replicated else "TR_lost"
     plane, owner = node.node.plane, NodeIncarnation("owner", 1)
     replica, snapshot = Replica(owner, plane.sessions.settings.limits), take_snapshot(plane.sessions.rooms["r"])
-    replica.room = wire.encode(snapshot.room)
+    replica.room, replica.decisions = wire.encode(snapshot.room), wire.encode(snapshot.decisions)
     replica.put_participant(ann.participant.peer, wire.encode(snapshot.participants[0]))
     replica.add_events(wire.ReplicatedEvents("r", snapshot.seq, snapshot.old, [*map(wire.encode, snapshot.events)]))
     plane.sessions.event_ids.slot = 1
