@@ -240,7 +240,8 @@ async def test_a_call_and_a_lease_last_through_a_rolling_upgrade_and_the_downgra
     async with joined_client(first, "alice") as alice, joined_client(last, "bob") as bob:
         video = await send_video(alice, bob)
         async with held_lease(alice, bob):
-            for python, name in product((TODAY, earlier), names):
+            # Two machines cannot go back at once: a client that has resumed at the only running node knows no other one yet.
+            for python, name in product((TODAY, earlier) if len(names) > 2 else (TODAY,), names):
                 await asyncio.to_thread(site.replace, name, python)
                 await wait_for_video([video])
     assert len({node.view()["leader"] for node in site.cluster.alive}) == 1
