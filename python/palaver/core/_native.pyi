@@ -1637,9 +1637,18 @@ class FastPathContext:
         ``acknowledge(session, seq)`` returns True.
         """
     def take_audio_levels(
-        self, *, rate: tuple[RateLimit, int], seconds: Histogram, accept: Callable[[Any, float, float], bool]
+        self,
+        *,
+        rate: tuple[RateLimit, int],
+        seconds: Histogram,
+        accept: Callable[[Any, float, float], bool],
+        held: tuple[Callable[[Any, float, int], bool], Callable[[], object]] | None = None,
     ) -> None:
-        """Answer an ``audioLevel`` without ``holdMs`` natively, if ``accept(session, level, now)`` returns True."""
+        """Answer an ``audioLevel`` without ``holdMs`` natively, if ``accept(session, level, now)`` returns True.
+
+        With ``held=(hold, deliver)``, also confirm a ``holdMs`` if ``hold(session, level, hold_ms)`` returns True, and call
+        ``deliver()`` after the reply.
+        """
     def send_messages(
         self,
         *,

@@ -74,6 +74,8 @@ struct AudioLevelContext {
     seconds: Py<Histogram>,
     /// Callable that records a session's level, or returns false to leave the request to the slow path.
     accept: Py<PyAny>,
+    /// Callable like `accept` for a level with `holdMs`, and callable that sends the resulting events after the reply.
+    held: Option<[Py<PyAny>; 2]>,
 }
 
 #[pymethods]
@@ -127,9 +129,15 @@ impl FastPathContext {
         self.heartbeats = Some(HeartbeatContext { rate, wall, seconds, has_news, acknowledge });
     }
 
-    #[pyo3(signature = (*, rate, seconds, accept))]
-    fn take_audio_levels(&mut self, rate: IndexedLimit, seconds: Py<Histogram>, accept: Py<PyAny>) {
-        self.levels = Some(AudioLevelContext { rate, seconds, accept });
+    #[pyo3(signature = (*, rate, seconds, accept, held = None))]
+    fn take_audio_levels(
+        &mut self,
+        rate: IndexedLimit,
+        seconds: Py<Histogram>,
+        accept: Py<PyAny>,
+        held: Option<[Py<PyAny>; 2]>,
+    ) {
+        self.levels = Some(AudioLevelContext { rate, seconds, accept, held });
     }
 
     #[pyo3(signature = (*, rate, byte_rate, seconds, accept, turns))]
@@ -154,9 +162,10 @@ impl FastPathContext {
             visit.call(has_news)?;
             visit.call(acknowledge)?;
         }
-        if let Some(AudioLevelContext { seconds, accept, .. }) = &self.levels {
+        if let Some(AudioLevelContext { seconds, accept, held, .. }) = &self.levels {
             visit.call(seconds)?;
             visit.call(accept)?;
+            held.iter().flatten().try_for_each(|callable| visit.call(callable))?;
         }
         self.messages.iter().try_for_each(|messages| messages.traverse(&visit))?;
         self.seconds.iter().try_for_each(|histogram| visit.call(histogram))?;
@@ -410,7 +419,7 @@ impl FastPath {
         Ok(outcome)
     }
 
-    /// Record an audio level, if the rate limits and `MediaControlHandler.accept_steady_level` allow it.
+    /// Record an audio level, if the rate limits and `MediaControlHandler` allow it.
     fn take_audio_level(
         &self,
         py: Python<'_>,
@@ -418,17 +427,27 @@ impl FastPath {
         request: &Admitted<'_>,
         now: &mut f64,
     ) -> PyResult<FastPathOutcome> {
-        let Some(AudioLevelContext { rate: (limit, index), seconds, accept }) = &shared.levels else {
+        let Some(AudioLevelContext { rate: (limit, index), seconds, accept, held }) = &shared.levels else {
             return SLOW_PATH;
         };
         let Some(report) = AudioLevel::read(request.bytes, self.encoding) else { return SLOW_PATH };
         let Some(due) = limit.get().check(py, *now, 1, *index, &self.meters)? else { return SLOW_PATH };
-        if !accept.call1(py, (&self.sender, report.level, *now))?.is_truthy(py)? {
+        let (is_accepted, deliver) = match (report.hold_ms, held) {
+            (None, _) => (accept.call1(py, (&self.sender, report.level, *now))?, None),
+            (Some(hold_ms), Some([hold, deliver])) => {
+                (hold.call1(py, (&self.sender, report.level, hold_ms))?, Some(deliver))
+            }
+            (Some(_), None) => return SLOW_PATH,
+        };
+        if !is_accepted.is_truthy(py)? {
             return SLOW_PATH;
         }
         request.charge(py, &due, *index, &self.meters)?;
         let outcome = send_reply(self.sink.bind(py), report.reply())?;
         shared.count(py, intern!(py, "audioLevel"), seconds, now)?;
+        if let Some(deliver) = deliver {
+            deliver.call0(py)?;
+        }
         Ok(outcome)
     }
 
