@@ -14,6 +14,7 @@ from palaver.settings import LiveSettings
 SAVED_ROOM_KIND: Final = "saved room"
 LOCK_KIND: Final = "lock"
 MEETING_END_KIND: Final = "meeting end"
+STOP_KIND: Final = "planned stop"
 SESSION_ENDS_KIND: Final = "session ends"
 TURN_REVOCATION_KIND: Final = "turn revocation"
 LIFTED_BAN_KIND: Final = "lifted ban"
@@ -46,6 +47,7 @@ KINDS: Final = {
     LOCK_KIND: RecordKind(DAY, "a node that was offline may restore a lifted lock"),
     SAVED_ROOM_KIND: RecordKind(HOUR, "a room may reopen with outdated rules"),
     MEETING_END_KIND: RecordKind(HOUR, "a room may keep the promotions of an earlier meeting"),
+    STOP_KIND: RecordKind(HOUR, "a returning node may send the rules of all rooms to all members"),
     SESSION_ENDS_KIND: RecordKind(DAY, "a removed client may return by itself"),
     TURN_REVOCATION_KIND: RecordKind(
         0.0,  # a revocation ends when its credentials expire

@@ -1,15 +1,16 @@
 """Rules of rooms as records at all nodes and on their disks, with which a room reopens after it has lost its state.
 
 A room has one record. Its owner records the lock in the background and renews it, so that no failure opens a locked room. The
-other rules are *saved* into the record for some minutes whenever a node stops. Joins cause no write: whoever enters a locked
-room can pass its lock again. A record that arrives late merges into the open room, like the decisions of another copy.
+other rules are *saved* into the record for some minutes when the room's node stops. Any other stopping node gets a *snapshot*,
+a version of the record for its disk alone. Joins cause no write: whoever enters a locked room can pass its lock again. A record
+that arrives late merges into the open room, like the decisions of another copy.
 """
 
 from __future__ import annotations
 
 import logging
 import math
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from functools import partial
 from itertools import chain, islice
@@ -19,7 +20,7 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from palaver.records.record_kinds import LOCK_KIND, MEETING_END_KIND, SAVED_ROOM_KIND
+from palaver.records.record_kinds import LOCK_KIND, MEETING_END_KIND, SAVED_ROOM_KIND, STOP_KIND
 from palaver.records.replicated_store import ReplicatedEntryStore, VersionedEntry
 from palaver.records.write_queue import Change
 from palaver.rooms.decisions import Register, Table, is_decided, merge_tables
@@ -110,6 +111,8 @@ class RuleStore:
     def __post_init__(self) -> None:
         self._schedules: dict[str, _Schedule] = {}
         self._reopenings: dict[str, _Reopening] = {}
+        if self.cluster is None:
+            self.store.release_held()
         saved = {entry.id: self.find(entry.id).saved for entry in [*self.store.after(LOCK_KIND)]}
         self._interrupted = {id: rules for id, rules in saved.items() if rules is not None and not rules.epoch}
         """Saved rules of closed rooms as this node has found them at its start. No other disk may have them."""
@@ -160,10 +163,12 @@ class RuleStore:
         """Bring the record and a room that has opened, was taken over or has merged up to date with each other."""
         room.rules.end_returns(partial(_is_awaited, room))
         before = self._stop(room.id) or _Schedule()
-        if (record := self.find(room.id)) is not NO_RECORD or _lock_decisions(room.rules):
+        record = self.find(room.id)
+        if record is not NO_RECORD or _lock_decisions(room.rules) or self._snapshot_expiry(room):
             is_split = self._has_lost_node(counts_closed_links=before.may_have_copy or bool(room.returning))
             self._schedules[room.id] = _Schedule(may_have_copy=is_split, followed_at=self.sessions.now())
             self._merge(room, record)
+            self._outdate_snapshots(room)  # the former owner may not have recorded its last decisions
             self._write(room)
 
     def _merge(self, room: Room, record: StoredRules) -> None:
@@ -239,15 +244,19 @@ class RuleStore:
     def save(self, room: Room, *, is_closing: bool = False) -> None:
         """Record all rules and the participants of a room, because a node stops. `is_closing`: the room closes with this node."""
         if _has_rules(room):
-            schedule, until = self._schedule_of(room), self.wall() + RETURN_SECONDS
-            if (timer := room.timers.get("empty")) is not None and not room.participants:
-                until = min(until, max([self.wall() + timer.when - self.sessions.now(), *room.returning.values()]))
+            schedule, until = self._schedule_of(room), self._limit_to_meeting(room, self.wall() + RETURN_SECONDS)
             if is_closing or until > schedule.saved_until + RESAVE_SECONDS:
                 schedule.saved_until = until
         if room.id in self._schedules:
             self._write(room, is_closing=is_closing)
         if is_closing:
             self._stop(room.id)
+
+    def _limit_to_meeting(self, room: Room, until: float) -> float:
+        """Return the expiry time of saved rules, which is before `until` if the room is empty and closes earlier."""
+        if (timer := room.timers.get("empty")) is not None and not room.participants:
+            return min(until, max([self.wall() + timer.when - self.sessions.now(), *room.returning.values()]))
+        return until
 
     def update_members(self, room: Room) -> None:
         """Rewrite the record of a room, if it has one, because an identity may no longer return."""
@@ -263,6 +272,8 @@ class RuleStore:
 
     def withdraw_from_closed(self, identity: str, scope: str, author: str) -> None:
         """End the promotion and the admissions of an identity in the records of closed rooms. An empty `scope` is all rooms."""
+        if not self.store.has_others():  # a starting node may still hold the rules
+            self.store.release_held()
         encoded = msgspec.msgpack.encode(identity)
         for id in [scope] if scope else [entry.id for entry in self.store.after(LOCK_KIND) if encoded in entry.body]:
             if id not in self.sessions.rooms and not id.startswith(REGISTRY):
@@ -306,6 +317,8 @@ class RuleStore:
         if record.saved is None and (not record.decisions or (record.lock is None and self._has_lock_of(room))):
             return
         if record != self.find(room.id) or (record.decisions and not self._has_lock_of(room)):
+            if not is_closing and self._outdate_snapshots(room):
+                record = self._record_of(room, schedule.saved_until, room.log.epoch)
             schedule.written_at = self.sessions.now()
             until = self._deadline(OUTAGE_SECONDS + RENEW_SECONDS) if record.decisions else schedule.saved_until
             self._put(room.id, record, until)
@@ -321,7 +334,8 @@ class RuleStore:
         return StoredRules(room.lock if decisions else None, decisions, members, saved)
 
     def _put(self, id: str, record: StoredRules, until: float) -> None:
-        version = record.decisions[-1].stamp.at << REVISION_BITS if record.decisions else 0
+        version = record.decisions[-1].stamp.at << REVISION_BITS if record.decisions else round(self.wall() * 1000)
+        version = max(version, self._snapshot_version(id) + 1)
         body = b"" if record is NO_RECORD else msgspec.msgpack.encode(record)
         entries = [VersionedEntry(LOCK_KIND, id, version, until, not (record.lock or record.saved), body)]
         if (earlier := self.store.get(SAVED_ROOM_KIND, id)) is not None and earlier.is_active(self.wall()):
@@ -344,6 +358,7 @@ class RuleStore:
         return self._schedules.setdefault(room.id, _Schedule())
 
     def _write_soon(self, room: Room) -> None:
+        self._outdate_snapshots(room)
         due = self._schedule_of(room).written_at + WRITE_SECONDS
         if due <= self.sessions.now():
             self._write(room)
@@ -368,7 +383,8 @@ class RuleStore:
 
     def _on_rules_changed(self, room: Room, values: Values) -> None:
         """Record a lock, and any right of a saved room, so that a crash brings back no withdrawn right."""
-        is_saved = room.id in self._schedules and self._schedules[room.id].saved_until > self.wall()
+        schedule = self._schedules.get(room.id)
+        is_saved = schedule is not None and max(schedule.saved_until, self._snapshot_expiry(room)) > self.wall()
         if LOCK in values or (is_saved and any(KINDS[kind].is_right for kind, _, _ in values)):
             self._write_soon(room)
 
@@ -388,6 +404,46 @@ class RuleStore:
             failed_at = session.lost_at - (sessions.failure_noticed_by() - sessions.now()) - 1.0  # at the earliest
             schedule.may_have_copy |= self.cluster.may_have_cut_off_clients(failed_at)
 
+    # --- snapshots for stopping nodes ---
+
+    def record_stop(self, node: str, body: bytes) -> None:
+        """Tell all present and future owners that a node has snapshots of the rooms that are open now."""
+        self.store.write_behind([VersionedEntry(STOP_KIND, node, 0, self._deadline(RETURN_SECONDS), body=body)])
+
+    def take_snapshots(self, rooms: Iterable[Room], node: str) -> Iterator[VersionedEntry]:
+        """Yield held entries with the rules of rooms for a stopping node. Save a room that its recorded stop does not cover."""
+        ends = {stop.id: stop.end for stop in self.store.after(STOP_KIND)}
+        # The workers of a machine get equal snapshots, so that a worker can skip those that another has written.
+        expiry = min(end for end in ends.values() if end > ends[node] - RESAVE_SECONDS) if node in ends else 0.0
+        for room in filter(_has_rules, rooms):
+            if not _was_open_at_stop(room, expiry):
+                self.save(room)
+                continue
+            if room.id not in self._schedules or (_lock_decisions(room.rules) and not self._has_lock_of(room)):
+                self._write(room)
+            record = self._record_of(room, self._limit_to_meeting(room, expiry), room.log.epoch)
+            until = self._deadline(OUTAGE_SECONDS + RENEW_SECONDS if record.decisions else RETURN_SECONDS)
+            known, body = self.store.get(LOCK_KIND, room.id), msgspec.msgpack.encode(record)
+            version, reach = self._snapshot_version(room.id), max(until, known.reach if known else 0.0)
+            yield VersionedEntry(LOCK_KIND, room.id, version, until, body=body, reach=reach, is_held=True)
+
+    def _snapshot_version(self, id: str) -> int:
+        """Return the version between a room's record and its next one. Among equal versions, the later expiry wins."""
+        entry = self.store.get(LOCK_KIND, id)
+        return 1 if entry is None else entry.version + 1
+
+    def _snapshot_expiry(self, room: Room) -> float:
+        """Return the Unix time until which a stopped node may have a snapshot of a room, or 0.0."""
+        expiry = max((stop.end for stop in self.store.after(STOP_KIND)), default=0.0)
+        return expiry if _was_open_at_stop(room, expiry) and _has_rules(room) else 0.0
+
+    def _outdate_snapshots(self, room: Room) -> bool:
+        """Include all rules in the room's next record if that record may replace a snapshot. Return whether it may."""
+        if expiry := self._snapshot_expiry(room):
+            schedule = self._schedule_of(room)
+            schedule.saved_until = max(schedule.saved_until, self._limit_to_meeting(room, expiry))
+        return bool(expiry)
+
     # --- the end of a record ---
 
     def _on_close(self, room: Room) -> None:
@@ -395,6 +451,8 @@ class RuleStore:
         if room.id not in self._schedules and not (room.returning and _has_rules(room)):
             return
         schedule, stored = self._stop(room.id) or _Schedule(), self.find(room.id)
+        if stored.saved is None and (expiry := self._snapshot_expiry(room)):
+            stored = replace(stored, saved=SavedRules({}, Standings(), room.call, expiry))
         until = max(room.returning.values(), default=0.0) if _has_rules(room) else 0.0
         record, after_outage = self._record_of(room, until, 0), self._deadline(OUTAGE_SECONDS + RENEW_SECONDS)
         if stored.saved is not None and record.saved is None:
@@ -438,6 +496,11 @@ def _table_of(record: StoredRules, has_prepared_lock: bool) -> Table:
     table = {} if record.saved is None else record.saved.table
     applies = record.decisions and (record.lock or record.saved or not has_prepared_lock)
     return table | {LOCK: record.decisions} if applies else table
+
+
+def _was_open_at_stop(room: Room, expiry: float) -> bool:
+    """Return whether a room had opened by the end of the stop whose record expires at `expiry`. Epochs are Unix times in µs."""
+    return room.log.epoch / 1e6 <= expiry - RETURN_SECONDS + RESAVE_SECONDS
 
 
 def _covers(table: Table, other: Table) -> bool:

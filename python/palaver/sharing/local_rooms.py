@@ -12,7 +12,6 @@ from msgspec.structs import replace
 from palaver.features.leases.feature import Leases
 from palaver.links.port import CallSoon, NodeIncarnation
 from palaver.rooms.term_history import KEEPS_NUMBERS, has_final_gap
-from palaver.rooms.turns import Steps
 from palaver.sharing import placement, wire
 from palaver.sharing.clients.remote_clients import RemoteClients
 from palaver.sharing.media.media_nodes import MediaNodes
@@ -38,9 +37,6 @@ REPLICATION_DELAY_SECONDS: Final = 0.25
 first."""
 ROOMS_PER_TICK: Final = 50
 """Number of rooms that `give_up_rooms` moves in one call, so that the event loop does not stall."""
-
-SAVED_AT_ONCE: Final = 100
-"""Number of rooms whose saved rules are sent to the members together. Saving them takes about 10 ms."""
 
 
 @dataclass(eq=False, repr=False, kw_only=True)
@@ -70,8 +66,6 @@ class LocalRooms:
         self.takeovers = TakeoverLog(ownership.later)
         self.replicates_to_siblings = True
         """Whether workers of the same supervisor may be successors. Applies from the next change of members or weights."""
-        self.awaited_saves: set[NodeIncarnation] = set()
-        """Members, including this node, that have not answered `request_saves` yet."""
         self._capacity = self.plane.sessions.capacity
         self._asked: dict[str, tuple[NodeIncarnation, int]] = {}
         """Member and number of places of each unanswered `PlacesRequest`, by room."""
@@ -237,35 +231,6 @@ class LocalRooms:
         self.media.release_room(room)
         self.plane.sessions.hand_over(room)
 
-    # --- planned stops ---
-
-    def request_saves(self) -> None:
-        """Ask for the rules of all rooms, so that this stopping node has them on its disk. Siblings share that disk."""
-        if self.roster.members:
-            self.awaited_saves.add(self.links.me)
-            self._save_rooms(partial(self.awaited_saves.discard, self.links.me))
-        for member in sorted(self.roster.members):
-            if self.roster.has_status(member) and not self.is_sibling(member):
-                self.awaited_saves.add(member)
-                wire.send(self.links, member, wire.SaveRoomsRequest())
-
-    def handle_save_request(self, member: NodeIncarnation, request: wire.SaveRoomsRequest) -> None:
-        self._save_rooms(partial(wire.send, self.links, member, wire.RoomsSaved()))
-
-    def _save_rooms(self, on_saved: Callable[[], object]) -> None:
-        sessions = self.plane.sessions
-
-        def steps() -> Steps:
-            names = [*self.open_rooms]
-            for start in range(0, len(names), SAVED_AT_ONCE):
-                with self.plane.register.batch():
-                    for room in filter(None, map(sessions.find_room, names[start : start + SAVED_AT_ONCE])):
-                        self.plane.rule_store.save(room)
-                yield
-            on_saved()
-
-        sessions.turns.run("", steps())  # in a queue that delays neither a room nor the timers
-
     # --- rooms that outgrow their node ---
 
     def find_space(self, room: str) -> NodeIncarnation | None:
@@ -336,7 +301,6 @@ class LocalRooms:
 
     def link_lost(self, member: NodeIncarnation) -> None:
         """Release the places that are reserved for a lost member, and ask another member for those that it has not answered."""
-        self.awaited_saves.discard(member)
         for room in [room for room, owner in self._reserved_for.items() if owner == member]:
             self.handle_places_request(member, wire.PlacesRequest(room, None))
         for room in [room for room, (target, _) in self._asked.items() if target == member]:

@@ -11,7 +11,7 @@ machines. Every other worker writes a record only if it is still missing in the 
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import Final, Generic
 
 import msgspec
@@ -60,7 +60,7 @@ class RecordSync(Generic[R]):
         self._links = links
         self._store = store
         self._digests = store.digests
-        store.on_local_change = self.broadcast
+        store.on_local_change = lambda records: self.send(records, self._members)
         store.has_others = lambda: bool(self._members)
         self._is_sibling = is_sibling
         self._clock = clock
@@ -123,10 +123,10 @@ class RecordSync(Generic[R]):
             self._next_batch_at = now + BATCH_SECONDS
             self._store.write_pending()
 
-    def broadcast(self, records: Iterable[R]) -> None:
+    def send(self, records: Iterable[R], members: Collection[NodeIncarnation]) -> None:
         for piece in _pieces(records):
             message = self._records_message(piece, False)
-            for member in self._members:
+            for member in members:
                 wire.send(self._links, member, message)
 
     # --- messages from members ---

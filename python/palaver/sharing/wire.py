@@ -29,7 +29,9 @@ REQUIRED_FEATURES: Final = frozenset(
 """Features of OLDEST_RELEASE. A member that lacks one is refused. That release still checks each of them."""
 CONSENSUS: Final = "consensus"
 """Feature of a node that asks a leader about leases. Members without the feature vote unanimously."""
-FEATURES: Final = REQUIRED_FEATURES | {CONSENSUS}
+HELD_RULES: Final = "held-rules"
+"""Feature of a node that records its planned stop, and heeds those of others (sharing/planned_stop.py)."""
+FEATURES: Final = REQUIRED_FEATURES | {CONSENSUS, HELD_RULES}
 """Additions to this protocol that this release understands. A node must use one that is not required only with members that
 announce it, because earlier releases skip unknown messages silently."""
 TRANSLATED_SDP: Final = "translated-sdp"

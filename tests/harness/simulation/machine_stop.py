@@ -106,4 +106,4 @@ def _hand_over(node: Node) -> None:
 
 def _ask_members(node: Node) -> None:
     node.router.roster.probe_all()
-    node.router.rooms.request_saves()
+    node.router.planned_stop.request_saves()

@@ -23,11 +23,14 @@ def test_stop_costs_a_bystander_one_census_round_and_nothing_else_that_grows_wit
 
 @pytest.mark.slow
 @pytest.mark.untimed
-def test_saved_rules_reach_a_bystander_in_batches_when_an_empty_node_stops() -> None:
-    def count_messages(rooms: int) -> int:
-        cluster = Machines(5, 1)
-        for name in ("2-0", "3-0", "4-0"):
-            cluster.nodes[name].router.roster.set_status(weight=0)
+@pytest.mark.parametrize(("machines", "workers", "rooms"), [(5, 1, 600), (4, 2, 60)])
+def test_restart_of_an_empty_machine_costs_a_bystander_nothing_for_the_rooms_of_others(
+    machines, workers, rooms
+) -> None:
+    def measure(rooms: int) -> tuple[int, int, int]:
+        cluster = Machines(machines, workers)
+        for node in [*cluster.nodes.values()][2 * workers :]:
+            node.router.roster.set_status(weight=0)
         cluster.advance(1.0)
         for number in range(rooms):
             cluster.enter_at("0-0", f"person-{number}", f"room-{number}", role="owner").call(
@@ -38,10 +41,19 @@ def test_saved_rules_reach_a_bystander_in_batches_when_an_empty_node_stops() -> 
         handle = bystander.router.received
         bystander.router.received = lambda member, messages: (received.extend(messages), handle(member, messages))
         cluster.stop_machine()
-        assert all(bystander.plane.rule_store.find(f"room-{number}").saved for number in range(rooms))
-        return len(received)
+        disk = cluster.ledgers[cluster.ending[0].name].entries
+        assert sum(entry.is_held for _, entry in disk.load()) == rooms
+        messages, size = len(received), sum(map(len, received))
+        for node in cluster.ending:
+            cluster.start(node.name)
+        cluster.advance(7.0)
+        assert not any(entry.is_held for _, entry in disk.load())
+        return messages, size, len(cluster.ledgers["2-0"].entries.load())
 
-    assert count_messages(600) <= 1.5 * count_messages(0)
+    (messages, size, rows), (idle_messages, idle_size, idle_rows) = measure(rooms), measure(0)
+    assert messages <= 1.5 * idle_messages
+    assert size <= 1.5 * idle_size
+    assert rows == idle_rows
 
 
 def test_claims_for_the_rooms_of_a_killed_node_travel_in_batches() -> None:

@@ -11,6 +11,8 @@ from harness.simulation.nodes import Cluster, ClusterClient
 from harness.simulation.plane import Refusal, save_rooms
 from harness.suite.suites import for_release
 from palaver.ledger import MemoryBanStorage
+from palaver.records.rule_store import CHECK_SECONDS
+from palaver.sharing import wire
 
 ORDERS = ["".join(order) for order in permutations("abc")]
 
@@ -40,9 +42,9 @@ class Meeting(Cluster):
                 router.rooms.hand_over("room")
             for name, router in zip(names, routers, strict=True):
                 self.advance(0.1)
-                router.rooms.request_saves()
+                router.planned_stop.request_saves()
                 self.advance(0.1)
-                assert not router.rooms.awaited_saves
+                assert not router.planned_stop.awaited_saves
                 self.kill(name)
                 save_rooms(self.nodes[name].plane)
                 self.nodes[name].plane.register.write_pending()
@@ -166,3 +168,78 @@ def test_kicked_participant_who_has_joined_at_the_first_node_loses_the_old_promo
     cluster.boot("bc")
     room = cluster.nodes[cluster.owner("room")].plane.sessions.rooms["room"]
     assert room.participants[paul.peer].role == ("moderator" if is_promoted_again else "participant")
+
+
+def stop_bystander(cluster: Meeting) -> tuple[str, str]:
+    """Stop a node that has neither the room nor its clients. Return its name and the names of the others."""
+    name = "b" if cluster.owner("room") == "a" else "a"
+    cluster.shut_down(name)
+    return name, "abc".replace(name, "")
+
+
+def has_saved_rules(cluster: Meeting, names: str) -> list[bool]:
+    return [cluster.nodes[name].plane.rule_store.find("room").saved is not None for name in names]
+
+
+@pytest.mark.parametrize("is_locked", [False, True])
+def test_snapshot_reaches_no_other_node_while_the_cluster_keeps_running(is_locked: bool) -> None:
+    cluster = Meeting(is_locked=is_locked)
+    stopped, _ = stop_bystander(cluster)
+    cluster.advance(CHECK_SECONDS + 1)
+    cluster.boot(stopped)
+    cluster.otto.call("setRole", peer=cluster.paul.peer, role="participant")
+    cluster.advance(1)
+    assert not any(has_saved_rules(cluster, "abc"))
+    assert bool(cluster.nodes[stopped].plane.rule_store.find("room").lock) == is_locked
+
+
+@pytest.mark.parametrize("is_locked", [False, True])
+@pytest.mark.parametrize("moves", [False, True])
+@pytest.mark.parametrize("change", ["demotion", "kick", "end"])
+def test_later_change_outranks_a_snapshot_after_a_crash_of_the_others(
+    change: str, moves: bool, is_locked: bool
+) -> None:
+    cluster = Meeting(is_locked=is_locked)
+    stopped, others = stop_bystander(cluster)
+    if moves:
+        assert cluster.nodes[cluster.owner("room")].router.rooms.hand_over("room")
+        cluster.advance(1)
+    if change == "demotion":
+        cluster.otto.call("setRole", peer=cluster.paul.peer, role="participant")
+    elif change == "kick":
+        cluster.otto.call("kickUser", identity="paul")
+    else:
+        for client in cluster.mona, cluster.paul, cluster.otto:
+            client.call("leave")
+    cluster.advance(1)
+    non_owner = others.replace(cluster.owner("room") if change != "end" else "c", "")
+    for name in others:
+        cluster.kill(name, with_machine=True)
+    cluster.boot(stopped + non_owner)
+    if is_locked and change == "kick":
+        with pytest.raises(Refusal, match="room_locked"):
+            cluster.rejoin(stopped, "paul")
+    else:
+        assert cluster.rejoin(stopped, "paul")[1]["you"]["role"] == "participant"
+
+
+def test_snapshot_spreads_to_nodes_that_have_crashed_and_started_earlier() -> None:
+    cluster = Meeting()
+    stopped, others = stop_bystander(cluster)
+    for name in others:
+        cluster.kill(name, with_machine=True)
+    cluster.boot(others + stopped)
+    assert all(has_saved_rules(cluster, "abc"))
+    assert cluster.rules_at("c") == ("participant", "presenter", {"title": "Plenum"}, 5)
+
+
+@pytest.mark.parametrize("joins_later", [False, True])
+def test_rules_are_saved_at_all_nodes_beside_a_member_of_release_0_7(joins_later: bool) -> None:
+    cluster = Meeting()
+    if joins_later:
+        stop_bystander(cluster)
+    cluster.start("d").router.roster.set_status(features=wire.FEATURES - {wire.HELD_RULES})
+    cluster.advance(7)
+    if not joins_later:
+        stop_bystander(cluster)
+    assert all(has_saved_rules(cluster, "cd"))
