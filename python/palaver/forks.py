@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 import socket
 import stat
+from array import array
 from collections.abc import Collection
 from contextlib import suppress
 from typing import Final, Protocol, TypeVar
@@ -23,8 +24,8 @@ File = TypeVar("File", bound=int | HasDescriptor)
 
 parent_only_ports: Final[WeakKeyDictionary[object, tuple[Collection[str], int]]] = WeakKeyDictionary()
 """IP addresses and port at which native code has UDP and TCP sockets, by their owner, which removes its entry when it closes."""
-_inodes: Final[dict[int, tuple[int, int]]] = {}
-"""Device and inode by descriptor. The entry of a closed descriptor stays.
+_inodes: Final = array("q")
+"""Hash of device and inode by descriptor, or 0. The entry of a closed descriptor stays, so an object would pin its memory arena.
 
 A later file can get the same number and inode. Listed files are therefore also marked by O_NONBLOCK, which has no effect on them.
 """
@@ -38,7 +39,9 @@ def parent_only(file: File) -> File:
         if _is_on_disk(status):
             os.set_blocking(descriptor, False)
         if status.st_ino:  # sockets have no inode on some systems
-            _inodes[descriptor] = status.st_dev, status.st_ino
+            if descriptor >= len(_inodes):
+                _inodes.extend([0] * (descriptor + 1))
+            _inodes[descriptor] = hash((status.st_dev, status.st_ino))
     return file
 
 
@@ -64,7 +67,8 @@ def _is_at_parent_only_port(descriptor: int) -> bool:
 def _release_in_child() -> None:
     if not (_inodes or parent_only_ports):
         return
-    descriptors = set(_inodes)
+    listed = {descriptor: inode for descriptor, inode in enumerate(_inodes) if inode}
+    descriptors = set(listed)
     if parent_only_ports:
         with suppress(OSError):
             descriptors.update(map(int, os.listdir("/dev/fd")))
@@ -74,10 +78,10 @@ def _release_in_child() -> None:
                 status = os.fstat(descriptor)
                 if _is_on_disk(status) and os.get_blocking(descriptor):
                     continue
-                is_listed = _inodes.get(descriptor) == (status.st_dev, status.st_ino)
+                is_listed = listed.get(descriptor) == hash((status.st_dev, status.st_ino))
                 if is_listed or (stat.S_ISSOCK(status.st_mode) and _is_at_parent_only_port(descriptor)):
                     os.dup2(null.fileno(), descriptor, inheritable=False)
-    _inodes.clear()
+    del _inodes[:]
     parent_only_ports.clear()
 
 

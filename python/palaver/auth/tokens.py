@@ -477,6 +477,9 @@ class TokenVerifier:
             self._published = published
             self._verified.clear()
 
+    def clear_cache(self) -> None:
+        self._verified.clear()
+
     def verify(self, token: str) -> Claims:
         """Return the claims of a valid token. Raise ProtocolError token_invalid or token_expired, naming the violated rule."""
         bare, viewer_id = _strip_bounded(token), ""

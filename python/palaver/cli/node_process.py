@@ -8,9 +8,11 @@ import os
 import resource
 import signal
 import socket
+import sys
 from collections.abc import Awaitable, Callable, Iterator, Sequence
-from contextlib import AsyncExitStack, ExitStack, contextmanager
+from contextlib import AsyncExitStack, ExitStack, contextmanager, suppress
 from functools import partial
+from itertools import count
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -37,6 +39,15 @@ TRIM_CHECK_SECONDS: Final = 1.0
 """Interval of the checks whether a burst of allocations has ended, in seconds."""
 BURST_BYTES: Final = 2 * 1024 * 1024
 """New memory between two such checks from which a burst counts as still running, in bytes."""
+CHECKS_PER_COUNT: Final = 10
+"""Number of such checks between two counts of Python's objects. A count visits every 16 KiB of their memory."""
+MIN_FREED_OBJECTS: Final = 10_000
+"""Number of freed objects from which a peak counts as over. A person in a call has about 200."""
+MIN_FREED_SHARE: Final = 1 / 64
+"""Share of the highest peak that a later one must reach, because each release visits the memory of the highest."""
+SHRINK_PAUSE_SECONDS: Final = 0.005
+MAX_COLLECTED_OBJECTS: Final = 150_000
+"""Number of objects since the start up to which a garbage collection follows a peak. More would hold up the remaining calls."""
 M_TRIM_THRESHOLD: Final = -1
 """Number of the mallopt(3) parameter that sets how much free memory the heap keeps."""
 M_MMAP_THRESHOLD: Final = -3
@@ -92,8 +103,8 @@ def run_node(
         # Until here, a signal ends the process: the constructor may block for STUN or DNS, and cannot be cancelled.
         process_stop.set_listener(lambda _: loop.call_soon_threadsafe(main_task.cancel))
         heartbeat_task = asyncio.create_task(notifier.send_heartbeat(lambda: status_line(node)), name="service manager")
-        trim_task = asyncio.create_task(HeapTrimmer().run(), name="heap trimmer")
         collect_garbage_rarely()
+        trim_task = asyncio.create_task(HeapTrimmer(node.plane.forget_departed).run(), name="heap trimmer")
         try:
             try:
                 await node.start(listeners if worker else [listener.dup() for listener in listeners])
@@ -213,15 +224,26 @@ def release_free_memory() -> None:
 
 
 class HeapTrimmer:
-    """Periodic check that returns the free pages inside glibc's heap to the system after a burst of allocations.
+    """Periodic check that returns free memory to the system after a burst of allocations, and after a peak of clients.
 
     malloc shrinks its heap only at the end, so one small block there keeps the buffers of many simultaneous offers resident.
     Trimming waits for the end of the burst, which would otherwise fault the same pages in again.
+
+    A single Python object keeps its pool of 16 KiB resident, so one cached object for each departed client keeps most pools.
+    `drop_caches` must free such objects, and has until the next count to finish.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, drop_caches: Callable[[], None] = lambda: None) -> None:
         import ctypes
 
+        from palaver.cli.object_pools import ParkedPools
+
+        self._pools = ParkedPools()
+        self._drop_caches = drop_caches
+        self._initial_objects = sys.getallocatedblocks()
+        self._peak_objects = 0
+        self._min_freed: float = MIN_FREED_OBJECTS
+        self._has_dropped_caches = False
         self._trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
         if self._trim is not None:
             self._trim.argtypes = [ctypes.c_size_t]
@@ -230,9 +252,33 @@ class HeapTrimmer:
     async def run(self) -> None:
         import asyncio
 
-        while self._trim is not None:
+        for number in count(1):
             await asyncio.sleep(TRIM_CHECK_SECONDS)
             self.check()
+            with suppress(OSError):  # no file descriptor is left for reading /proc
+                for _ in self._pools.unpark() if self._pools.is_needed else ():
+                    await asyncio.sleep(0)
+                for _ in () if number % CHECKS_PER_COUNT else self.shrink_after_peak():
+                    await asyncio.sleep(SHRINK_PAUSE_SECONDS)
+
+    def shrink_after_peak(self) -> Iterator[None]:
+        """Count Python's objects. Drop the caches if their number has halved, and release memory in steps once it is steady."""
+        objects = sys.getallocatedblocks() - self._initial_objects
+        self._peak_objects = max(self._peak_objects, objects)
+        self._min_freed = max(self._min_freed, objects * MIN_FREED_SHARE)
+        if self._peak_objects - objects >= max(objects, self._min_freed):
+            self._peak_objects, self._has_dropped_caches = objects, True
+            self._drop_caches()
+        elif self._has_dropped_caches:
+            self._has_dropped_caches = False
+            if objects <= MAX_COLLECTED_OBJECTS:
+                # The cache of attributes keeps the names that native code has looked up.
+                getattr(sys, "_clear_internal_caches", sys._clear_type_cache)()
+                gc.collect()  # also empties the interpreter's free lists
+                yield
+            if self._trim is not None:
+                self._trim(0)
+            yield from self._pools.park()
 
     def check(self) -> None:
         faulted = faulted_bytes()

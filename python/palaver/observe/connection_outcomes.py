@@ -8,6 +8,7 @@ from __future__ import annotations
 import logging
 import math
 from collections import Counter
+from collections.abc import Container
 from typing import Final, Literal, NamedTuple
 
 from palaver.settings.addresses import is_address, is_private
@@ -140,6 +141,9 @@ class ConnectionOutcomes:
             self._record_failure(attempt, now)
         else:
             self.failures.end(attempt, now)
+
+    def forget_closed_rooms(self, open_rooms: Container[str]) -> None:
+        self._pairs = {pair: outcome for pair, outcome in self._pairs.items() if pair[0] in open_rooms}
 
     def _record_failure(self, attempt: Attempt, now: float) -> None:
         self.failures.add(attempt, now)

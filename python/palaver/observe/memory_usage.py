@@ -31,7 +31,7 @@ class MemoryUsage(NamedTuple):
 class MemoryGauge:
     """Estimate of the memory that is not available to new clients. Without /proc and cgroups, the estimate is 0.
 
-    The allocators keep most of what departed clients have freed. That part of the process's growth counts as available, or else
+    The allocators keep some of what departed clients have freed. That part of the process's growth counts as available, or else
     an empty node would stay full.
     """
 
@@ -55,6 +55,8 @@ class MemoryGauge:
         node = sum(workers) + self._workers * child_bytes
         usages = [(node, machine), *filter(None, starmap(_cgroup_usage, self._cgroups))]
         growth = (own - self._previous_bytes) / min(limit for _, limit in usages)
+        if self._initial_bytes < own < self._previous_bytes:  # returned memory has no places
+            self._places *= (own - self._initial_bytes) / (self._previous_bytes - self._initial_bytes)
         self._previous_bytes = own
         self._places = max(occupants, self._places / 2 ** (max(growth, 0) / GROWTH))
         vacant = 1 - occupants / self._places if occupants else 1

@@ -51,10 +51,14 @@ class TimerQueue:
         self._count += 1
         heapq.heappush(self._heap, (when, self._count, timer))
         if self.cancelled > 64 and self.cancelled > len(self._heap) // 2:
-            self._heap = [entry for entry in self._heap if entry[2].is_pending]
-            heapq.heapify(self._heap)
-            self.cancelled = 0
+            self.compact()
         return timer
+
+    def compact(self) -> None:
+        """Remove the cancelled timers."""
+        self._heap = [entry for entry in self._heap if entry[2].is_pending]
+        heapq.heapify(self._heap)
+        self.cancelled = 0
 
     def next_deadline(self) -> float | None:
         return self._heap[0][0] if self._heap else None

@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import math
 from collections import Counter, OrderedDict
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from itertools import count
 from typing import Final, Literal, NoReturn, get_args
 
@@ -216,6 +216,11 @@ class AdmissionController:
         self._burst_seconds = limits.told_burst_bytes * self._byte_seconds + 1e-9
         self._received = RateLimit((limits.received_bytes_per_second, limits.received_burst_bytes))
         self._addresses.idle = self._identities.idle = limits.remembered_callers
+
+    def forget_rested(self, now: float) -> Iterator[None]:
+        """Drop, in steps, the rate-limit states of departed clients that no longer limit anything."""
+        yield from self._addresses.forget_rested(now)
+        yield from self._identities.forget_rested(now)
 
     def new_caller(self, connection: Connection, session: SignalingSession) -> ClientConnectionState:
         own, address = RateLimitState(len(RATE_CLASSES)), self._state_of_address(connection.address)

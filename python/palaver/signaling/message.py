@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections import OrderedDict, deque
-from collections.abc import Callable, Container, Coroutine, Mapping, Sequence
+from collections.abc import Callable, Container, Coroutine, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple, TypeAlias
-from weakref import WeakValueDictionary
+from weakref import WeakValueDictionary, ref
 
 from msgspec import UNSET, Raw, Struct, UnsetType
 
@@ -111,6 +111,15 @@ class RateLimitTable:
             self._evicted[oldest] = evicted
             self._has_evicted = True
         return meter
+
+    def forget_rested(self, now: float) -> Iterator[None]:
+        """Drop, in steps, each state that no connection uses and whose limits have recovered, so that it equals a new one."""
+        for name in [*self._recent]:
+            if name in self._recent and max(self._recent[name].times) <= now:
+                reference = ref(self._recent.pop(name))
+                if (in_use := reference()) is not None:
+                    self._recent[name] = in_use
+            yield
 
 
 NO_NODES: Final[frozenset[str]] = frozenset()

@@ -18,7 +18,7 @@ from palaver.records.session_ends import SessionEnds
 from palaver.records.write_queue import DiskWriter, ResultFuture, WriteQueue
 from palaver.rooms.observer import Observer
 from palaver.rooms.session_manager import SessionManager
-from palaver.rooms.turns import TurnScheduler
+from palaver.rooms.turns import Steps, TurnScheduler
 from palaver.settings import LiveSettings, Settings
 from palaver.settings.groups import SILENT_PINGS
 from palaver.signaling.administration import ModerationService
@@ -302,6 +302,19 @@ class SignalingPlane:
             self.messages.fast_paths.configure()
 
         return apply
+
+    def forget_departed(self) -> None:
+        """Drop what is only cached about departed clients, in the background. Such objects keep their pools resident."""
+
+        def steps() -> Steps:
+            self.verifier.clear_cache()
+            yield
+            self.peer_outcomes.forget_closed_rooms(self.sessions.rooms)
+            yield
+            self.sessions.timers.compact()
+            yield from self.admission.forget_rested(self.sessions.now())
+
+        self.sessions.turns.run("", steps())
 
     def catch_up(self) -> None:
         """Apply the bans, revocations, invitations and room presets that the node's other worker processes have stored."""

@@ -58,6 +58,11 @@ def test_small_growth_of_an_emptied_node_does_not_make_it_full_for_good(containe
     assert container(870, occupants) < 0.15
 
 
+def test_memory_that_was_returned_to_the_system_does_not_count_as_available_twice(container):
+    container(900, 100)
+    assert container(500, 50) == 0.5
+
+
 def test_memory_of_others_in_the_container_counts_in_full(container):
     container(300, 400)
     assert container(300, 0, others=650) == 0.75
