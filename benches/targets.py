@@ -38,11 +38,11 @@ _WITH_CALLERS: Final = "--quick --callers target/debug/palaver-callers"
 BENCHMARKS: Final = {
     "bench": Benchmark(
         "-m benches.servers.headline",
-        5,
+        6,
         quick=f"{_WITH_CALLERS} --alone --baselines --folder target/release-check/bench",
     ),
     "bench-machines": Benchmark(
-        "-m benches.servers.headline --scaling", 6, "--write", "--quick --folder target/release-check/bench-machines"
+        "-m benches.servers.headline --scaling", 8, "--write", "--quick --folder target/release-check/bench-machines"
     ),
     "bench-servers": Benchmark("-m benches.servers.compare_servers", 2, "--write", quick=None),
     "bench-web": Benchmark("-m benches.servers.web_servers", 1, "--write", quick=None),

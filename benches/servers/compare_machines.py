@@ -1,4 +1,4 @@
-"""Measurements of `make bench`: one node, four workers and three nodes, beside Centrifugo and separate nodes.
+"""Measurements of `make bench`: one node, workers and three nodes, beside Centrifugo and separate nodes.
 
 Costs are the CPU time of all processes of a deployment, which share one core. Rates are measured only if each process has a
 core of its own. docs/benchmarks.md describes the method.
@@ -12,20 +12,23 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from functools import cached_property, partial
 from itertools import islice
+from math import inf
 from pathlib import Path
 from statistics import median
 from typing import Final, NamedTuple, TypeVar
 
 from benches.common.loaded_node import PROGRAM, print_progress
 from benches.program import Skipped, WorkMissing, reason_of
-from benches.servers.deployments import SERVER_CORES, Launcher, Machine, Servers
+from benches.servers.deployments import SERVER_CORES, Launcher, Machine, Servers, pin
 from benches.servers.load_curve import LoadPoint
 from benches.servers.machine_figures import (
     CALL,
     CENTRIFUGO_1,
+    CENTRIFUGO_2,
     CENTRIFUGO_4,
     CENTRIFUGO_CLUSTER,
     CLUSTER,
+    DEFAULT_PINGS,
     EARLIER_SUFFIX,
     FOUR_SEPARATE,
     JOIN,
@@ -34,13 +37,19 @@ from benches.servers.machine_figures import (
     NODE,
     RANDOM_CLUSTER,
     SCALING_ONLY,
+    STAY,
     THREE_SEPARATE,
+    TWO_WORKERS,
+    WHOLE_CALL,
+    WHOLE_CALL_SECONDS,
     WORKERS,
     Results,
     find_doubts,
 )
 from benches.servers.rival_servers import (
     CALL_FLAGS,
+    CENTRIFUGO_PINGS,
+    DETECTION_MS,
     Side,
     Step,
     build_clients,
@@ -55,6 +64,7 @@ ROOM_PARTS: Final = {
     "node": (NODE, CENTRIFUGO_1),
     "workers": (WORKERS, CENTRIFUGO_4, FOUR_SEPARATE),
     "cluster": (CLUSTER, CENTRIFUGO_CLUSTER, THREE_SEPARATE, RANDOM_CLUSTER),
+    "staying": (DEFAULT_PINGS, TWO_WORKERS, CENTRIFUGO_2),
 }
 """Deployments that take turns. The parts run one after the other, because an idle node uses 1 % of a core."""
 PART_CORES: Final = {"node": 1, "workers": SERVER_CORES, "cluster": 3}
@@ -63,14 +73,13 @@ SDP_FLAGS: Final = (
     f"-offer={json.dumps(browser_description('sendrecv'))}",
     f"-answer={json.dumps(browser_description('sendrecv', setup='active'))}",
 )
+CLIENT_FLAGS: Final = {RANDOM_CLUSTER: ["-random"], TWO_WORKERS: ["-keepalives"]}
 LANES: Final = 12
 """Number of groups of rooms that the clients give equal shares of the messages in flight."""
 UNPACED: Final = 1_000_000
 """Leaves a second at which the clients never wait for the clock."""
 
 T = TypeVar("T")
-Steps = Mapping[str, Sequence[Step]]
-"""Results of one command in each round, by the name of the deployment."""
 
 
 class Effort(NamedTuple):
@@ -88,10 +97,28 @@ class Effort(NamedTuple):
     """Number of calls of a turn, which all workers can share evenly, and also all but the first."""
     idle_seconds: float = 2
     """Time for which the CPU use of event loops without calls is measured."""
+    staying_calls: int = 1000
+    warm_up_seconds: float = 12
+    """Time until every call has a speaker, and heartbeats have acknowledged the set-up."""
+    stay_seconds: float = 6
+    """Duration of a turn in which people stay: two intervals of Centrifugo's pings."""
+    silence_ms: float = DETECTION_MS
+    """Limit of the p99 of the silences on the sockets of people who stay."""
 
 
 QUICK: Final = Effort(
-    1, in_flight=6, rooms=12, join_loads=(0.2,), message_loads=(1, 2), message_ms=100, calls=4, idle_seconds=0.2
+    1,
+    in_flight=6,
+    rooms=12,
+    join_loads=(0.2,),
+    message_loads=(1, 2),
+    message_ms=100,
+    calls=4,
+    idle_seconds=0.2,
+    staying_calls=4,
+    warm_up_seconds=0.1,
+    stay_seconds=0.1,
+    silence_ms=inf,
 )
 
 
@@ -159,6 +186,41 @@ class MachineRun:
         for operation, steps_by_name in measured.items():
             for name, steps in steps_by_name.items():
                 self.results.cpu_micros[operation][name] = [step.cpu / step.units * 1e6 for step in steps]
+
+    def staying(self) -> None:
+        """Measure the CPU time of a person's second in a call, and calculate that of a whole call."""
+        effort, calls = self.effort, self.effort.staying_calls
+        with self._deployed("staying", self.machine.with_one_server_core()) as deployments:
+
+            def run_all(work: Callable[[Deployment], T]) -> dict[str, T]:
+                return {name: run_named(name, work, deployment) for name, deployment in deployments.items()}
+
+            set_ups = run_all(lambda deployment: deployment.join(calls, ROOM_SIZE, effort.in_flight, command="call"))
+            run_all(lambda deployment: deployment.clients.run("stay"))
+            time.sleep(effort.warm_up_seconds)
+            (loads,) = self._take_turns(deployments, [partial(self._load_alone, deployments.values())])
+            for name, step in run_all(lambda deployment: deployment.clients.run("stop")).items():
+                check_silences(name, step, inf if name == DEFAULT_PINGS else effort.silence_ms)
+            run_all(lambda deployment: deployment.servers.require_tuned_paths("iceCandidate"))
+            leaves = run_all(lambda deployment: deployment.clients.run("leave", calls, UNPACED, effort.in_flight))
+        for name in deployments:
+            per_second = [load / calls * 1e6 for load in loads[name]]
+            once = (set_ups[name].cpu + leaves[name].cpu) / calls * 1e6
+            self.results.cpu_micros[STAY][name] = [micros / ROOM_SIZE for micros in per_second]
+            self.results.cpu_micros[WHOLE_CALL][name] = [once + WHOLE_CALL_SECONDS * micros for micros in per_second]
+
+    def _load_alone(self, deployments: Collection[Deployment], measured: Deployment) -> float:
+        """Return the share of the servers' core that a deployment uses during a turn.
+
+        The others cannot pause their pings, so they move to a core of the clients.
+        """
+        others = [pid for deployment in deployments if deployment is not measured for pid in deployment.servers.pids]
+        pin(others, max(self.machine.client_cpus))
+        began, before = time.monotonic(), measured.clients.cpu_seconds()
+        time.sleep(self.effort.stay_seconds)
+        load = (measured.clients.cpu_seconds() - before) / (time.monotonic() - began)
+        pin(others, self.machine.server_cpus[0])
+        return load
 
     def rates(self, part: str) -> None:
         """Measure rates and delays under a series of loads at the deployments of one of `ROOM_PARTS`."""
@@ -239,6 +301,7 @@ class MachineRun:
         nodes: dict[str, Callable[[Path], Servers]] = {
             NODE: lambda palaver: launcher.separate_nodes(palaver, 1),
             WORKERS: launcher.workers,
+            TWO_WORKERS: partial(launcher.workers, size=2),
             FOUR_SEPARATE: lambda palaver: launcher.separate_nodes(palaver, 4),
             THREE_SEPARATE: lambda palaver: launcher.separate_nodes(palaver, 3),
             CLUSTER: cluster,
@@ -246,6 +309,8 @@ class MachineRun:
         }
         rivals: dict[str, Callable[[Path], Servers]] = {
             CENTRIFUGO_1: partial(launcher.centrifugo, cores=1),
+            CENTRIFUGO_2: partial(launcher.centrifugo, cores=2, pings=CENTRIFUGO_PINGS),
+            DEFAULT_PINGS: partial(launcher.centrifugo, cores=2),
             CENTRIFUGO_4: partial(launcher.centrifugo, cores=SERVER_CORES),
             CENTRIFUGO_CLUSTER: partial(launcher.centrifugo_cluster, size=3),
         }
@@ -254,31 +319,31 @@ class MachineRun:
                 continue
             started = {}
             if name in nodes:
-                suffixes = self._programs if name in (NODE, WORKERS, CLUSTER) else [""]
+                suffixes = [""] if name in SCALING_ONLY else self._programs
                 started = {name + suffix: nodes[name](self._programs[suffix]) for suffix in suffixes}
             elif centrifugo is not None:
                 with self.skipped.unless_possible(name):
                     started = {name: rivals[name](centrifugo)}
             for label, servers in started.items():
-                flags = ["-random", *SDP_FLAGS] if name == RANDOM_CLUSTER else SDP_FLAGS
+                flags = [*CLIENT_FLAGS.get(name, ()), *SDP_FLAGS]
                 side = launcher.connect(servers, clients, *flags, servers.protocol, ",".join(servers.urls))
                 yield label, Deployment(servers, side)
 
     def _take_turns(
-        self, deployments: Mapping[str, Deployment], schedule: Sequence[Callable[[Deployment], Step]]
-    ) -> list[Steps]:
+        self, deployments: Mapping[str, Deployment], schedule: Sequence[Callable[[Deployment], T]]
+    ) -> list[dict[str, list[T]]]:
         """Run the schedule in each round, and return the results of each of its steps.
 
         The deployments take turns at every step, so that a change of the machine's speed affects all of them. The pauses also
         keep the nodes of a cluster from counting as full, which would change the placement of rooms.
         """
-        results: list[dict[str, list[Step]]] = [{name: [] for name in deployments} for _ in schedule]
+        results: list[dict[str, list[T]]] = [{name: [] for name in deployments} for _ in schedule]
         for number in range(self.effort.rounds):
             print_progress(f"round {number + 1} of {self.effort.rounds}")
             for step, steps in zip(schedule, results, strict=True):
                 for name in list(deployments)[:: -1 if number % 2 else 1]:
                     steps[name].append(run_named(name, step, deployments[name]))
-        return [*results]
+        return results
 
 
 def in_whole_lanes(count: float) -> int:
@@ -313,6 +378,15 @@ def warm_up(deployment: Deployment, rooms: int) -> float:
     deployment.clients.run("talk", 100, rooms)
     deployment.clients.run("leave", first_rooms + rooms, UNPACED)
     return joins.memory / joins.units
+
+
+def check_silences(name: str, stop: Step, limit_ms: float) -> None:
+    """Print the reply to the command `stop`. Raise WorkMissing if clients would have suspected their server."""
+    silence_ms, early = stop.reply["p99Milliseconds"], stop.reply["earlyHeartbeats"]
+    silences = f"the p99 of the silences on a socket was {silence_ms:,} ms"
+    if silence_ms > limit_ms:
+        raise WorkMissing(f"{name}: {silences}")
+    print_progress(f"  {name}: {stop.units:,} changes of speakers; {early:,} early heartbeats; {silences}")
 
 
 def idle_loads(deployments: Mapping[str, Deployment], seconds: float) -> dict[str, list[float]]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import shutil
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from http import HTTPStatus
 from itertools import count, cycle
@@ -56,6 +56,14 @@ def physical_cores() -> list[list[int]]:
         siblings = Path(f"/sys/devices/system/cpu/cpu{cpu}/topology/thread_siblings_list")
         cores.setdefault(siblings.read_text() if siblings.exists() else str(cpu), []).append(cpu)
     return list(cores.values())
+
+
+def pin(pids: Sequence[int], cpu: int) -> None:
+    """Move all threads of running processes to one processor."""
+    for pid in pids:
+        for thread in os.listdir(f"/proc/{pid}/task"):
+            with suppress(ProcessLookupError):  # the thread has ended
+                os.sched_setaffinity(int(thread), {cpu})
 
 
 class Servers(NamedTuple):
@@ -113,19 +121,18 @@ class Launcher:
         wait_until_linked([node.where["http"] for node in nodes])
         return self._servers_of(nodes)
 
-    def workers(self, palaver: Path, *flags: str) -> Servers:
-        node = self._node(palaver, self._machine.server_cpus, f"--workers={SERVER_CORES}", *flags)
+    def workers(self, palaver: Path, size: int = SERVER_CORES) -> Servers:
+        cpus = self._machine.server_cpus[:size]
+        node = self._node(palaver, cpus, f"--workers={size}")
         workers: Any = node.where["workers"]
         wait_until_linked([worker["http"] for worker in workers])
-        for worker, cpu in zip(workers, self._machine.server_cpus, strict=True):
-            for thread in os.listdir(f"/proc/{worker['pid']}/task"):
-                with suppress(ProcessLookupError):  # the thread has ended
-                    os.sched_setaffinity(int(thread), {cpu})
+        for worker, cpu in zip(workers, cpus, strict=True):
+            pin([worker["pid"]], cpu)
         pids = [node.pid, *(worker["pid"] for worker in workers)]
         return Servers("palaver", [node.url], pids, evenly_spread_rooms(node.where["http"]), node.side_ports)
 
-    def centrifugo(self, program: Path, cores: int) -> Servers:
-        pid, url = start_centrifugo(self._stack, program, self._machine.server_cpus[:cores])
+    def centrifugo(self, program: Path, cores: int, pings: Mapping[str, str] | None = None) -> Servers:
+        pid, url = start_centrifugo(self._stack, program, self._machine.server_cpus[:cores], pings)
         return Servers("centrifugo", [url], [pid], count())
 
     def centrifugo_cluster(self, program: Path, size: int) -> Servers:

@@ -1,4 +1,4 @@
-"""The figures of the README on this machine: costs and rates of one node, four workers and three nodes beside Centrifugo.
+"""The figures of the README on this machine: costs and rates of one node, workers and three nodes beside Centrifugo.
 
     make bench                                             # writes target/bench/report.md, with the chart
     make bench-machines                                    # also compares workers and the cluster with separate nodes
@@ -44,7 +44,7 @@ from benches.servers import baselines
 from benches.servers.compare_machines import QUICK, ROOM_PARTS, Effort, MachineRun
 from benches.servers.deployments import Machine, physical_cores
 from benches.servers.load_curve import BOUNDS_MS, draw_curves
-from benches.servers.machine_figures import COSTS_HEAD, RATES_HEAD, RIVALS, SCALING_ONLY
+from benches.servers.machine_figures import COST_RIVALS, COSTS_HEAD, RATES_HEAD, SCALING_ONLY
 from palaver.bench.load_test import raise_file_limit
 
 REPORT: Final = ROOT / "target" / "bench"
@@ -87,6 +87,9 @@ def measure_baselines(callers: Path, amount: baselines.WorkAmount, folder: Path)
 def measure_part(run: MachineRun, part: str) -> None:
     if part == "calls":
         run.calls()
+        return
+    if part == "staying":
+        run.staying()
         return
     run.costs(part)
     if part == "node" or run.machine.has_core_per_process:
@@ -170,7 +173,7 @@ def main() -> int:
     folder.mkdir(parents=True, exist_ok=True)
     effort, machine = QUICK if chosen.quick else Effort(), Machine.of(physical_cores())
     raise_file_limit(20_000 if machine.has_core_per_process else 10_000)
-    omitted = {rival for _, rival in RIVALS.values() if chosen.alone}
+    omitted = {rival for _, rival in COST_RIVALS if chosen.alone}
     if not chosen.scaling:
         omitted |= SCALING_ONLY
     run = MachineRun(

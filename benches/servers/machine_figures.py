@@ -14,7 +14,9 @@ from benches.servers.load_curve import BOUNDS_MS, Curve, highest_within
 NODE, WORKERS, CLUSTER = "one node", "four workers", "three nodes"
 RANDOM_CLUSTER: Final = "three random nodes"
 FOUR_SEPARATE, THREE_SEPARATE = "four separate nodes", "three separate nodes"
-SCALING_ONLY: Final = frozenset({FOUR_SEPARATE, THREE_SEPARATE, RANDOM_CLUSTER})
+TWO_WORKERS, CENTRIFUGO_2 = "two workers", "Centrifugo beside two workers"
+DEFAULT_PINGS: Final = "Centrifugo with default pings"
+SCALING_ONLY: Final = frozenset({FOUR_SEPARATE, THREE_SEPARATE, RANDOM_CLUSTER, DEFAULT_PINGS})
 """Deployments that only `make bench-machines` starts."""
 CENTRIFUGO_1, CENTRIFUGO_4 = "Centrifugo beside one node", "Centrifugo beside four workers"
 CENTRIFUGO_CLUSTER: Final = "three Centrifugos with Redis"
@@ -26,12 +28,15 @@ RIVALS: Final = {
     "three nodes": (CLUSTER, CENTRIFUGO_CLUSTER),
 }
 """Deployments of Palaver and Centrifugo, by their common title in the table of rates."""
+COST_RIVALS: Final = (*RIVALS.values(), (TWO_WORKERS, CENTRIFUGO_2))
 SHORT_NAMES: Final = {
     **dict.fromkeys((FOUR_SEPARATE, THREE_SEPARATE), "separate nodes"),
     **dict.fromkeys((CENTRIFUGO_1, CENTRIFUGO_4, CENTRIFUGO_CLUSTER), "Centrifugo"),
 }
 """Names of baselines in a row whose label has the size."""
 CALL, MESSAGE, JOIN, LEAVE = "set-up of a call", "message", "join", "leave"
+STAY, WHOLE_CALL = "second of a person in a call", "whole call of ten minutes"
+WHOLE_CALL_SECONDS: Final = 600
 COSTS_HEAD: Final = ("CPU time", "Palaver", "Centrifugo", "ratio")
 RATES_HEAD: Final = ("per second", "Palaver", "Centrifugo", "ratio")
 
@@ -43,7 +48,7 @@ SCALING: Final[Mapping[tuple[str, str], Mapping[str, Bars]]] = {
     (RANDOM_CLUSTER, THREE_SEPARATE): {"messages": None, "joins": None},
 }
 """Deployments that are compared with separate nodes, with the bars of each rate."""
-COST_BARS: Final = {(JOIN, WORKERS): (1.0, 0.6), (LEAVE, WORKERS): (2.0, 0.6)}
+COST_BARS: Final = {(JOIN, WORKERS): (1.0, 0.6), (LEAVE, WORKERS): (2.0, 0.6), (STAY, TWO_WORKERS): (1.0, 0.5)}
 """Bar and goal of a cost divided by Centrifugo's, by operation and deployment."""
 CALL_BARS: Final = (2.5, 3.5)
 EARLIER_BARS: Final = (1.05, 1)
@@ -114,7 +119,9 @@ class Results:
     """Measurements of one run, each by the name of the deployment. The tables and the chart are views of them."""
 
     def __init__(self) -> None:
-        self.cpu_micros: dict[str, dict[str, list[float]]] = {CALL: {}, MESSAGE: {}, JOIN: {}, LEAVE: {}}
+        self.cpu_micros: dict[str, dict[str, list[float]]] = {
+            operation: {} for operation in (WHOLE_CALL, STAY, CALL, MESSAGE, JOIN, LEAVE)
+        }
         """CPU time of all processes in each round, by operation."""
         self.curves: dict[str, dict[str, Curve]] = {"messages": {}, "joins": {}}
         """Curves by operation."""
@@ -129,7 +136,7 @@ class Results:
         return [
             row
             for series in self._costs("{}")
-            for ours, rival in RIVALS.values()
+            for ours, rival in COST_RIVALS
             for row in series.beside_rival(ours, ours, rival, COST_BARS.get((series.what, ours)))
         ]
 
@@ -143,7 +150,8 @@ class Results:
         """Return the further rows, and the note on their marks."""
         costs = self._costs("CPU per {}")
         bounded = {name: self._rates(f"{name} per second", name, bound_ms) for name, bound_ms in BOUNDS_MS.items()}
-        rows = [row for series in costs for pair in SCALING for row in series.compare(*pair)]
+        pairs = (*SCALING, (TWO_WORKERS, DEFAULT_PINGS))
+        rows = [row for series in costs for pair in pairs for row in series.compare(*pair)]
         for pair, operations in SCALING.items():
             rows += [row for operation, bars in operations.items() for row in bounded[operation].compare(*pair, bars)]
         unbounded = self._rates("messages per second at any delay", "messages", inf)

@@ -12,7 +12,7 @@ import shutil
 import subprocess
 import time
 import tomllib
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
 from ipaddress import ip_address
 from operator import sub
@@ -56,6 +56,10 @@ CENTRIFUGO_CHANNELS: Final = {
 """Options with which a channel does the work of a room: a list of people, their joins and leaves, and recovery of messages."""
 CENTRIFUGO_INBOXES: Final = {"name": "inbox", "allow_publish_for_client": True, **CENTRIFUGO_RECOVERY}
 """Namespace of the channels that carry offers, answers and candidates to one person each."""
+DETECTION_MS: Final = 4100
+"""Silence after which the browser client suspects its node, in milliseconds."""
+CENTRIFUGO_PINGS: Final = {"ping_interval": "3s", "pong_timeout": "2.9s"}
+"""Rarest pings that leave a client a second of tolerance within `DETECTION_MS`. The timeout must be below the interval."""
 
 
 class Step(NamedTuple):
@@ -110,7 +114,7 @@ class Side:
             other_processes_ticks(known),
             self.main_thread_seconds(),
         )
-        server_before, clients_before, began = _cpu_seconds(self._server), clients.cpu_seconds() or 0, time.monotonic()
+        server_before, clients_before, began = self.cpu_seconds(), clients.cpu_seconds() or 0, time.monotonic()
         with suppress(BrokenPipeError):  # the clients have failed since the last command
             print(command, *arguments, file=self._clients.stdin, flush=True)
         if not (reply := self._clients.stdout.readline()):
@@ -123,12 +127,16 @@ class Side:
         return Step(
             reply=json.loads(reply),
             seconds=seconds,
-            cpu=_cpu_seconds(self._server) - server_before,
+            cpu=self.cpu_seconds() - server_before,
             main_thread_cpu=[*map(sub, self.main_thread_seconds(), main_threads)],
             client_load=client_load,
             foreign_load=foreign_load,
             memory=(self._server.memory() or 0) - memory,
         )
+
+    def cpu_seconds(self) -> float:
+        """Return the CPU time so far of all threads of the server. Raise WorkMissing if the server has ended."""
+        return _cpu_seconds(self._server)
 
     def main_thread_seconds(self) -> list[float]:
         """Return the CPU time so far of the first thread of each of the server's processes."""
@@ -199,14 +207,18 @@ def centrifugo_with_rooms(centrifugo: Path, clients: Path, stack: ExitStack) -> 
 
 
 def start_centrifugo(
-    stack: ExitStack, centrifugo: Path, cores: Collection[int] = (SERVER_CORE,), **more_settings: object
+    stack: ExitStack,
+    centrifugo: Path,
+    cores: Collection[int] = (SERVER_CORE,),
+    pings: Mapping[str, str] | None = None,
+    **more_settings: object,
 ) -> tuple[int, str]:
     """Start Centrifugo with TLS, and return its process ID and the URL for clients."""
     port, certificate = free_port(), str(issue_certificate(stack).file)
     tls = {"enabled": True, "cert_pem": certificate, "key_pem": certificate}
     settings = {
         "http_server": {"address": HOST, "port": port, "tls": tls},
-        "client": {"token": {"hmac_secret_key": SECRET}},
+        "client": {"token": {"hmac_secret_key": SECRET}, **(pings or {})},
         "channel": {"without_namespace": CENTRIFUGO_CHANNELS, "namespaces": [CENTRIFUGO_INBOXES]},
         "prometheus": {"enabled": True},
         "usage_stats": {"disabled": True},

@@ -19,17 +19,18 @@ from benches.program import Skipped, WorkMissing, install
 from benches.servers.deployments import Machine, physical_cores
 from benches.servers.load_curve import LoadPoint
 from benches.servers.machine_figures import CENTRIFUGO_1, NODE, Results, find_doubts
-from benches.servers.rival_servers import Side, build_clients
+from benches.servers.rival_servers import SOURCES, Side, build_clients
 from harness.networks.host_network import needs_hosts
 from harness.programs.go import GO, QUICK_BUILD
 from harness.programs.readme import WITHOUT_BUILDS, commands, terminal
 from harness.suite.suites import for_release
+from palaver.bench import call_script
 from palaver.core import BroadcastReceived
 
 ROOT = Path(__file__).parents[3]
 CALLERS = ROOT / "target" / "debug" / "palaver-callers"
 pytestmark = pytest.mark.timeout(600)
-COSTS = [
+COSTS = ["whole call of ten minutes, two workers", "second of a person in a call, two workers"] + [
     f"{operation}, {deployment}"
     for operation in ("set-up of a call", "message", "join", "leave")
     for deployment in ("one node", "four workers", "three nodes")
@@ -95,6 +96,18 @@ def test_benchmark_report_has_the_figures_of_the_readme_first_and_every_figure_i
     assert "![ratios](report.png)" in text
     height, width, _ = imread(tmp_path / "report.png").shape
     assert width > 600 and height > 50 * len(FIGURES), "each row has room for its label"
+
+
+def test_staying_clients_have_the_intervals_of_the_model_that_is_compared_with_a_browser() -> None:
+    source = (SOURCES / "clients" / "rooms" / "staying.go").read_text()
+    assert {name: int(millis) / 1000 for name, millis in re.findall(r"(\w+)Time += (\d+) \* time.Milli", source)} == {
+        "turn": call_script.TURN_SECONDS,
+        "refresh": call_script.REFRESH_SECONDS,
+        "speechEnd": call_script.SPEECH_END_SECONDS,
+        "heartbeat": call_script.HEARTBEAT_SECONDS,
+        "silence": call_script.SILENCE_SECONDS,
+        "quality": call_script.QUALITY_SECONDS,
+    }
 
 
 @pytest.mark.release
@@ -166,7 +179,7 @@ def test_server_benchmark_fails_if_a_node_refuses_messages(
 @pytest.mark.skipif(GO is None, reason="needs Go")
 @pytest.mark.timeout(1800)  # the first run compiles Centrifugo and LiveKit's SDK
 def test_machine_benchmark_compares_every_deployment_with_its_baselines_and_an_earlier_release(tmp_path: Path) -> None:
-    parts = ("--only", "burst", "workers", "cluster", "calls")
+    parts = ("--only", "burst", "workers", "cluster", "staying", "calls")
     arguments = ("--scaling", "--quick", "--earlier", sys.executable, "--folder", tmp_path, *parts)
     output = run_benchmark("benches.servers.headline", *arguments)
 
@@ -178,6 +191,7 @@ def test_machine_benchmark_compares_every_deployment_with_its_baselines_and_an_e
             assert baselines(f"CPU per {operation}, {ours}") == ["separate nodes", f"{ours}, earlier release"], output
     compared = re.findall(r"^\| ([^|]+)(?: \| [\d,]+ µs){2} \| \d", output, re.MULTILINE)
     assert compared == [cost for cost in COSTS if shutil.which("redis-server") or "three nodes" not in cost]
+    assert baselines("CPU per second [^|]+") == ["Centrifugo with default pings", "two workers, earlier release"]
     assert baselines("joins per second, one node") == ["one node, earlier release"]
     assert baselines("memory per session, one node") == ["Centrifugo", "one node, earlier release"]
     assert baselines("CPU per join, one node") == ["one node, earlier release"]

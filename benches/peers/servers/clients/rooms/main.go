@@ -1,6 +1,6 @@
 // Clients that do the same signaling with TLS at a node or at Centrifugo.
 //
-//	rooms [-random] [-offer SDP -answer SDP] palaver|centrifugo URL[,URL…] KEY SECRET
+//	rooms [-random] [-keepalives] [-offer SDP -answer SDP] palaver|centrifugo URL[,URL…] KEY SECRET
 //
 // The rooms get the URLs in turn, which is how a load balancer's hash spreads many rooms. With -random, each person selects any URL.
 //
@@ -9,9 +9,12 @@
 //	call ROOMS SIZE IN_FLIGHT    as join, and each newcomer negotiates a peer-to-peer connection with everybody in the room
 //	send MILLISECONDS RATE       sends RATE messages a second to the rooms
 //	talk MILLISECONDS IN_FLIGHT  keeps IN_FLIGHT messages unanswered, and measures how many the server delivers
+//	stay                         lets the people of all calls speak in turns and watch their connections, and replies at once
+//	stop                         ends stay, and checks that its work has arrived
 //	leave ROOMS RATE             empties the oldest rooms, with RATE people a second; a further number limits the leaves in flight
 //
-// Each reply has the count of joins, calls, messages or leaves. The replies to join and talk also have the p99 of the delays.
+// Each reply has the count of joins, calls, messages, people, changes of speakers or leaves. The replies to join and talk also have
+// the p99 of the delays, and the reply to stop has the p99 of the silences on a socket.
 package main
 
 import (
@@ -57,40 +60,50 @@ type protocol struct {
 	send string
 	// signal is a format of id, method, recipient and further params.
 	signal string
+	// report is a format of id, method, params and room.
+	report string
+	// needsReports is true if clients send heartbeats, report their quality, and repeat their audio levels.
+	needsReports bool
 	// leave precedes the closing handshake, if the protocol has such a request.
 	leave                  string
 	joinedEvent, leftEvent []byte
-	reply                  []byte
+	speakerEvent, reply    []byte
 	// echoes is 1 if a client also receives its own messages and its own join.
 	echoes int
 }
 
 var protocols = map[string]protocol{
 	"palaver": {
-		join:        `{"jsonrpc":"2.0","id":2,"method":"join","params":{"room":%[1]q,"token":%[2]q,"call":"p2p"}}`,
-		send:        `{"jsonrpc":"2.0","id":%[1]d,"method":"sendMessage","params":{"topic":"t","data":{"text":"%[3]s"}}}`,
-		signal:      `{"jsonrpc":"2.0","id":%d,"method":%q,"params":{"to":%q,%s}}`,
-		leave:       `{"jsonrpc":"2.0","method":"leave"}`,
-		joinedEvent: []byte(`"peerJoined"`),
-		leftEvent:   []byte(`"peerLeft"`),
-		reply:       []byte(`"result":`),
+		join:         `{"jsonrpc":"2.0","id":2,"method":"join","params":{"room":%[1]q,"token":%[2]q,"call":"p2p"}}`,
+		send:         `{"jsonrpc":"2.0","id":%[1]d,"method":"sendMessage","params":{"topic":"t","data":{"text":"%[3]s"}}}`,
+		signal:       `{"jsonrpc":"2.0","id":%d,"method":%q,"params":{"to":%q,%s}}`,
+		report:       `{"jsonrpc":"2.0","id":%[1]d,"method":%[2]q,"params":{%[3]s}}`,
+		needsReports: true,
+		speakerEvent: []byte(`"activeSpeakers"`),
+		leave:        `{"jsonrpc":"2.0","method":"leave"}`,
+		joinedEvent:  []byte(`"peerJoined"`),
+		leftEvent:    []byte(`"peerLeft"`),
+		reply:        []byte(`"result":`),
 	},
 	"centrifugo": {
-		join:        `{"id":1,"connect":{"token":%[2]q}}` + "\n" + `{"id":2,"presence":{"channel":%[1]q}}`,
-		send:        `{"id":%[1]d,"publish":{"channel":%[2]q,"data":{"text":"%[3]s"}}}`,
-		signal:      `{"id":%d,"publish":{"data":{"method":%q,%[4]s},"channel":"inbox:%[3]s"}}`,
-		joinedEvent: []byte(`"join":{`),
-		leftEvent:   []byte(`"leave":{`),
-		reply:       []byte(`"publish":{`),
-		echoes:      1,
+		join:         `{"id":1,"connect":{"token":%[2]q}}` + "\n" + `{"id":2,"presence":{"channel":%[1]q}}`,
+		send:         `{"id":%[1]d,"publish":{"channel":%[2]q,"data":{"text":"%[3]s"}}}`,
+		signal:       `{"id":%d,"publish":{"data":{"method":%q,%[4]s},"channel":"inbox:%[3]s"}}`,
+		report:       `{"id":%[1]d,"publish":{"channel":%[4]q,"data":{%[3]s}}}`,
+		speakerEvent: []byte(`"level":`),
+		joinedEvent:  []byte(`"join":{`),
+		leftEvent:    []byte(`"leave":{`),
+		reply:        []byte(`"publish":{`),
+		echoes:       1,
 	},
 }
 
 var (
-	server      protocol
-	urls        []string
-	key, secret string
-	isRandom    = flag.Bool("random", false, "connect each person to a random URL")
+	server          protocol
+	urls            []string
+	key, secret     string
+	isRandom        = flag.Bool("random", false, "connect each person to a random URL")
+	wantsKeepalives = flag.Bool("keepalives", false, "offer the subprotocols with which a node sends keepalives")
 	// Checking the certificate's chain would cost only the clients, which must be faster than the server.
 	dialer = websocket.Dialer{
 		HandshakeTimeout: commands.Timeout,
@@ -117,6 +130,8 @@ type room struct {
 	lane   int
 	// signals reports the arrival of each offer, answer and list of candidates. It is nil unless the room is a call.
 	signals chan *person
+	// speakerChanges counts the reported starts and ends of speech.
+	speakerChanges int
 }
 
 type person struct {
@@ -127,8 +142,10 @@ type person struct {
 	socket    *websocket.Conn
 	writing   sync.Mutex
 	isLeaving atomic.Bool
-	// joins and leaves count the events that the person has received.
-	joins, leaves atomic.Int64
+	// joins, leaves and speakerEvents count the events that the person has received.
+	joins, leaves, speakerEvents atomic.Int64
+	// receivedAt is the time of the latest frame since `started`, and seq is the number of the latest event. Only `stay` keeps them.
+	receivedAt, seq atomic.Int64
 }
 
 func (p *person) write(message []byte) {
@@ -152,6 +169,9 @@ func (p *person) read(listed chan<- string) {
 			p.finish(err)
 			return
 		}
+		if isStaying.Load() {
+			p.recordFrame(buffer.Bytes())
+		}
 		// Centrifugo puts several messages into a frame, one in each line.
 		for line := range bytes.SplitSeq(buffer.Bytes(), []byte("\n")) {
 			switch _, text, isMessage := bytes.Cut(line, []byte(marker)); {
@@ -170,6 +190,8 @@ func (p *person) read(listed chan<- string) {
 				p.joins.Add(1)
 			case bytes.Contains(line, server.leftEvent):
 				p.leaves.Add(1)
+			case bytes.Contains(line, server.speakerEvent):
+				p.speakerEvents.Add(1)
 			case string(line) == "{}": // Centrifugo's ping
 				p.write(line)
 			}
@@ -432,6 +454,11 @@ func leave(arguments []int) commands.Reply {
 func main() {
 	flag.Parse()
 	server, urls, key, secret = protocols[flag.Arg(0)], strings.Split(flag.Arg(1), ","), flag.Arg(2), flag.Arg(3)
+	if *wantsKeepalives {
+		dialer.Subprotocols = []string{"palaver.v1", "palaver.reset"}
+	}
 	debug.SetGCPercent(400) // the clients have one core, and memory to spare
-	commands.Serve(map[string]func([]int) commands.Reply{"join": join, "call": call, "send": send, "talk": talk, "leave": leave})
+	commands.Serve(map[string]func([]int) commands.Reply{
+		"join": join, "call": call, "send": send, "talk": talk, "stay": stay, "stop": stop, "leave": leave,
+	})
 }

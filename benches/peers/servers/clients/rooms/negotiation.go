@@ -22,16 +22,16 @@ const (
 )
 
 var (
-	offer       = flag.String("offer", "", "SDP of each offer, as a string in JSON")
-	answer      = flag.String("answer", "", "SDP of each answer, as a string in JSON")
-	signalCount atomic.Int64
+	offer        = flag.String("offer", "", "SDP of each offer, as a string in JSON")
+	answer       = flag.String("answer", "", "SDP of each answer, as a string in JSON")
+	requestCount atomic.Int64
 )
 
 func call(arguments []int) commands.Reply {
 	replies.Store(0)
-	signalCount.Store(0)
+	requestCount.Store(0)
 	fillRooms(arguments, true)
-	commands.Await("replies", int(signalCount.Load()), replies.Load)
+	commands.Await("replies", int(requestCount.Load()), replies.Load)
 	return commands.Reply{"count": arguments[0]}
 }
 
@@ -54,7 +54,7 @@ func (p *person) negotiate(joinReply string) {
 
 // signal sends a request to another person, and waits until that person has received it.
 func (p *person) signal(to *person, method, params string) {
-	id := firstMessageID + signalCount.Add(1)
+	id := firstMessageID + requestCount.Add(1)
 	p.write(fmt.Appendf(nil, server.signal, id, method, to.address, transport+`,"generation":1,`+params))
 	select {
 	case recipient := <-p.room.signals:
