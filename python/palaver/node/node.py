@@ -7,8 +7,9 @@ import logging
 import signal
 import socket
 import time
-from collections.abc import Awaitable, Callable, Iterator, Sequence
-from contextlib import AsyncExitStack, contextmanager, nullcontext
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import AsyncExitStack, nullcontext
+from functools import cache
 from typing import TYPE_CHECKING, Final
 
 from palaver.admin import AdminApi
@@ -47,6 +48,25 @@ ERROR_LOG_SECONDS: Final = 60.0
 """Interval at which a lasting error of a part is logged, in seconds."""
 
 Step = Callable[[], Awaitable[object] | None]
+
+
+class _ErrorBoundary:
+    """Reusable context manager that catches the exceptions of a part, and logs each type once in ERROR_LOG_SECONDS."""
+
+    def __init__(self, part: str) -> None:
+        self._part = part
+        self._next_log_at: dict[type, float] = {}
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> bool:
+        if not isinstance(error, Exception):
+            return False
+        if (now := time.monotonic()) >= self._next_log_at.get(type(error), 0.0):
+            self._next_log_at[type(error)] = now + ERROR_LOG_SECONDS
+            log_failure(self._part, error)
+        return True
 
 
 class SignalingNode:
@@ -114,7 +134,7 @@ class SignalingNode:
         self._closes_quickly = False
         self._awaits_delivery = True
         self._continued_rooms = frozenset[str]()
-        self._next_log_at: dict[tuple[str, type], float] = {}
+        self._isolate = cache(_ErrorBoundary)
         self._is_closed = False
         self._transition = asyncio.Lock()
         """Lock that `start` and `close` hold, so that `close` waits for both."""
@@ -271,16 +291,6 @@ class SignalingNode:
         await self._drain_before_shutdown()
         await hand_over_vote(self.rooms.router.majority)
         await cluster.leave_for_twin()
-
-    @contextmanager
-    def _isolate(self, part: str) -> Iterator[None]:
-        """Catch an exception in the block, and log each type of exception once per part and ERROR_LOG_SECONDS."""
-        try:
-            yield
-        except Exception as error:
-            if (now := time.monotonic()) >= self._next_log_at.get((part, type(error)), 0.0):
-                self._next_log_at[part, type(error)] = now + ERROR_LOG_SECONDS
-                log_failure(part, error)
 
     async def become_first_worker(self) -> None:
         """Take over the media engine, the TURN port and the orders of certificates from a worker that has ended."""

@@ -844,7 +844,8 @@ class SessionManager:
         Timers that do not fit into this turn of the event loop run in the following turns.
         """
         self.turns.wake()
-        if None not in self.turns.queues:  # otherwise the timers of an earlier call are still running
+        # With a queue, the timers of an earlier call are still running.
+        if None not in self.turns.queues and self.timers.has_due(now):
             self.turns.run(None, self._run_timers(now))
         self.deliver_all()
 

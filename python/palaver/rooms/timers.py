@@ -63,14 +63,20 @@ class TimerQueue:
     def next_deadline(self) -> float | None:
         return self._heap[0][0] if self._heap else None
 
+    def has_due(self, now: float) -> bool:
+        """Return whether a timer is due. Drop the cancelled timers before the first such one."""
+        heap = self._heap
+        while heap and heap[0][0] <= now:
+            if heap[0][2].is_pending:
+                return True
+            heapq.heappop(heap)
+            self.cancelled = max(0, self.cancelled - 1)
+        return False
+
     def pop_due(self, now: float) -> Iterator[Timer]:
         """Remove and yield the timers that are due, by time and then in order of creation. The caller must fire them."""
-        while self._heap and self._heap[0][0] <= now:
-            timer = heapq.heappop(self._heap)[2]
-            if timer.is_pending:
-                yield timer
-            else:
-                self.cancelled = max(0, self.cancelled - 1)
+        while self.has_due(now):
+            yield heapq.heappop(self._heap)[2]
 
 
 UPDATES_PER_SECOND: Final = 10
