@@ -136,7 +136,7 @@ class RoomRouterDriver:
         router.roster.set_location(*self._location)
         self._announce_app(router.roster)
         self.forwarding.start(router, plane.messages)
-        gateway.table.may_read = router.native_may_read
+        gateway.table.may_read, gateway.table.may_write = router.native_may_read, router.may_write
         if self._worker_handoff is not None:
             gateway.steer_by_room(partial(self._worker_handoff.steer, router.ownership.likely_owner), with_tls=True)
             router.on_members = self._worker_handoff.set_members

@@ -155,7 +155,8 @@ class ClusterRoomDirectory(SingleNodeRoomDirectory):
     def nodes(self, host: str) -> Sequence[str]:
         router = self._forwarding.router
         urls = () if router is None else router.roster.failover_urls
-        return _shuffled_urls(urls, host, int(random.random() * SHUFFLE_ORDERS)) if urls else ()
+        order = int(random.random() * SHUFFLE_ORDERS) if len(urls) > 1 else 0
+        return _shuffled_urls(urls, host, order) if urls else ()
 
     def closed(self, room: str) -> None:
         if (router := self._forwarding.router) is not None:

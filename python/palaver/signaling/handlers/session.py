@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from functools import partial
+from functools import lru_cache, partial
 from typing import Final, Protocol
 
 from msgspec import Raw
@@ -603,7 +603,7 @@ class SessionHandler:
             return None
         if self.forwarding is not None:
             nodes = self.forwarding.sort_by_distance(caller.connection, nodes)
-        caller.nodes = frozenset(nodes[:MAX_NODES])
+        caller.nodes = _interned(frozenset(nodes[:MAX_NODES]))
         return list(nodes[:MAX_NODES])
 
     # --- leave and heartbeat ---
@@ -709,3 +709,9 @@ def _page_start(cursor: str | None) -> int:
 def _snapshot_size(room: Room) -> int:
     """Return the number of listed participants and producers. A join or roomInfo costs that much against the rate limit."""
     return len(room.dispatcher.listed) + len(room.media.producers)
+
+
+@lru_cache(maxsize=64)
+def _interned(urls: frozenset[str]) -> frozenset[str]:
+    """Return an equal set that clients share. Every heartbeat reads the set, which then is in the processor's cache."""
+    return urls
