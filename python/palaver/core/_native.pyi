@@ -39,6 +39,7 @@ copies
 
 from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
 from collections.abc import Set as AbstractSet
+from ipaddress import IPv4Address, IPv6Address
 from mmap import mmap
 from os import PathLike
 from typing import Any, Final, Generic, Literal, Self, TypeAlias, TypedDict, TypeVar, final, overload, type_check_only
@@ -1311,13 +1312,48 @@ def sign_ban(authority: KeyManager, cluster: str, node_id: str | bytes) -> bytes
 # The package palaver-core omits the rest of this file.
 __all__ += [
     "HAS_CONSENSUS",
-    "ClientProxy", "ClientTrafficLink", "EncryptedLinkPipe", "EventLogTail", "FastPath", "FastPathContext",
-    "FrameParser", "HeartbeatReplyCache", "HeartbeatReplyContext", "Histogram", "InputCounters", "LoadRun",
-    "OfferAnswer", "Outbox", "Outboxes", "ProcessStallDetector", "RaftReplica", "RateLimit",
-    "RelayReplicationQueue", "RequestTracker",
-    "RoomEventListener", "SocketReader", "TlsServerConfig", "TlsStream", "TurnServer", "broadcast_event",
-    "first_bad_sdp_line", "hs256", "json_shape", "media_of_sdp", "narrow_sdp", "replace_lone_surrogates", "simulate",
-    "simulation_scenarios", "split_sdp", "take_messages", "token_parts", "upgrade_request",
+    "ClientProxy",
+    "ClientTrafficLink",
+    "EncryptedLinkPipe",
+    "EventLogTail",
+    "FastPath",
+    "FastPathContext",
+    "FrameParser",
+    "HalfOpenCounts",
+    "HandshakePool",
+    "HeartbeatReplyCache",
+    "HeartbeatReplyContext",
+    "Histogram",
+    "InputCounters",
+    "LoadRun",
+    "OfferAnswer",
+    "Outbox",
+    "Outboxes",
+    "ProcessStallDetector",
+    "RaftReplica",
+    "RateLimit",
+    "RelayReplicationQueue",
+    "RequestTracker",
+    "RoomEventListener",
+    "SocketReader",
+    "TlsHandshake",
+    "TlsServerConfig",
+    "TlsStream",
+    "TurnServer",
+    "broadcast_event",
+    "first_bad_sdp_line",
+    "hs256",
+    "json_shape",
+    "media_of_sdp",
+    "narrow_sdp",
+    "replace_lone_surrogates",
+    "room_hint",
+    "simulate",
+    "simulation_scenarios",
+    "split_sdp",
+    "take_messages",
+    "token_parts",
+    "upgrade_request",
 ]  # fmt: skip
 
 _L = TypeVar("_L", bound="RoomEventListener")
@@ -1799,6 +1835,72 @@ class TlsServerConfig:
         files, or if the core was built without TLS.
         """
 
+@final
+class TlsHandshake:
+    """TLS state of a socket that has left a HandshakePool. One TlsStream can continue from the state."""
+
+@final
+class HalfOpenCounts:
+    """Numbers of sockets with an unfinished handshake, in total and by IPv4 address or IPv6 prefix, with their limits."""
+
+    def __new__(cls, ipv6_prefix: int, max_total: int, max_per_address: int) -> Self: ...
+    max_total: int
+    max_per_address: int
+    @property
+    def total(self) -> int: ...
+    def admit(self, address: str, is_proxy: bool, /) -> bool:
+        """Count a socket, or return False at a limit. Proxies have no limit per address."""
+
+    def release(self, address: str, /) -> None: ...
+    def count(self, address: str, /) -> int: ...
+
+@final
+class HandshakePool:
+    """Sockets from their accept, through the TLS handshake, until the first bytes of their request.
+
+    The caller must call ``read`` after each ``accept``, and whenever ``fileno()`` is readable. If ``read`` returns True, the
+    caller may call ``steer``, and must then call ``take_kept`` and ``take_refusals``.
+    """
+
+    def __new__(cls, counts: HalfOpenCounts, path: str) -> Self:
+        """Create a pool for a gateway whose WebSockets are at ``path``. Raise OSError."""
+
+    def fileno(self) -> int: ...
+    def set_proxies(self, networks: Sequence[tuple[IPv4Address | IPv6Address, int]], /) -> None:
+        """Set the networks without a limit per address, each as its first address and the length of its prefix."""
+
+    def accept(
+        self, listener: int, tls: TlsServerConfig | None, deadline: float, batch: tuple[int, int, bool], /
+    ) -> tuple[int, bool]:
+        """Accept connections from a non-blocking listener, as a `BatchAcceptor` of `palaver.net.acceptor`."""
+
+    def read(self) -> bool:
+        """Read once from each readable socket, and answer handshakes. Return whether any socket is ready or refused."""
+
+    def steer(
+        self, find_inbox: Callable[[str], int | None], find_room: Callable[[bytes], str | None] | None, /
+    ) -> list[int]:
+        """Send the ready sockets to other workers. Return the numbers of sent sockets, and of their full and resumed handshakes.
+
+        ``find_inbox`` is called once for each room, and ``find_room`` with the first bytes of each request without ``?room=``.
+        Neither may use the pool. A socket stays if it has no inbox, the inbox is full, or its TLS session cannot move.
+        """
+
+    def take_kept(self) -> list[tuple[int, str, float, TlsHandshake | None, str | None]]:
+        """Remove the ready sockets, and return descriptor, peer address, deadline, TLS state and room of each.
+
+        The caller must close each descriptor, and release its address in ``counts``. A socket without TLS is still unread.
+        """
+
+    def take_refusals(self) -> list[tuple[str, str | None]]:
+        """Return the peer address of each refused socket, with the failure of its TLS handshake, or None for a limit."""
+
+    def expire(self, now: float, /) -> list[str]:
+        """Close the sockets whose deadline has passed, and return their peer addresses."""
+
+def room_hint(start: bytes, path: str) -> str | None:
+    """Return the value of ``?room=`` in the first bytes of a request for ``path``, or None. The value is not authenticated."""
+
 @disjoint_base
 class TlsStream:
     """Base class for the TLS layer of one socket. Decrypts what a plain transport reads into ``buffer``, for ``_protocol``.
@@ -1811,9 +1913,13 @@ class TlsStream:
     """
 
     def __new__(
-        cls, config: TlsServerConfig | tuple[bytes, bytes, bytes], buffer: memoryview, /, *_arguments: Any
+        cls,
+        config: TlsServerConfig | TlsHandshake | tuple[bytes, bytes, bytes],
+        buffer: memoryview,
+        /,
+        *_arguments: Any,
     ) -> Self:
-        """Begin a handshake, or continue from the state that ``_export`` has passed on. Raise CoreError."""
+        """Begin a handshake, or continue from a HandshakePool or the state that ``_export`` has passed on. Raise CoreError."""
     _protocol: Any
     """asyncio.BufferedProtocol that gets the plaintext, or None."""
     _direct_descriptor: int
@@ -1838,13 +1944,6 @@ class TlsStream:
     @property
     def _has_unsent(self) -> bool:
         """Whether ciphertext waits for ``_encrypt``."""
-
-    def _negotiate(self, descriptor: int, /) -> bytes | None:
-        """Read once from a socket that has no transport yet, and answer the handshake.
-
-        Return None if the caller must call again when the socket is readable. Otherwise the stream needs a transport, and the
-        result is a copy of the waiting plaintext, which may be empty. Raise OSError, or CoreError with the reason for ``_fail``.
-        """
 
     def _export(self, transfer: Callable[[tuple[bytes, bytes, bytes]], bool], /) -> bool:
         """Call ``transfer`` with the secret state, the waiting plaintext and the unsent ciphertext, and return its result.

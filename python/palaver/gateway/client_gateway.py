@@ -8,6 +8,7 @@ import ssl
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
+from functools import partial
 from typing import Any, Final, TypeVar, cast
 
 from msgspec.structs import replace
@@ -19,14 +20,15 @@ from palaver.gateway.connection_table import ConnectionTable, RefusalReporter, S
 from palaver.gateway.counters import GatewayCounters
 from palaver.gateway.frames import MAX_REASON_BYTES
 from palaver.gateway.handshake import split_list
-from palaver.gateway.handshake_poller import HandshakePoller
 from palaver.gateway.inbox import MAX_PENDING_CONNECTIONS, ClosableQueue, Inbox
 from palaver.gateway.message_handler import Message, MessageHandler, batch_receiver
 from palaver.gateway.policy import HandshakePolicy, normal_address
 from palaver.gateway.refusal import HttpRefusal
+from palaver.gateway.socket_intake import SocketIntake
 from palaver.gateway.tls import GatewayTls, TlsState
 from palaver.gateway.upgrade import PendingUpgrade, Steering, capacity_refusal
-from palaver.net.acceptor import Acceptor, open_transport
+from palaver.native import TlsHandshake
+from palaver.net.acceptor import AcceptBatch, Acceptor, open_transport
 from palaver.net.listening import Address, explain_bind_error, open_listener
 from palaver.net.platform import has_peer_closed
 from palaver.protocol.close_codes import CloseCode
@@ -180,10 +182,14 @@ class ClientGateway:
             may_write=may_write,
         )
         self._receive = batch_receiver(handler)
-        self._acceptor = Acceptor(self._accepted, self._is_abandoned, lambda: self.table.is_write_blocked)
+        self._acceptor = Acceptor(
+            self._accepted, self._is_abandoned, lambda: self.table.is_write_blocked, self._accept_natively
+        )
+        self.intake = SocketIntake(self.table, self._open_kept)
         self._local_acceptor = Acceptor(self._accepted_locally)
         self._local_listener: socket.socket | None = None
         self._steering: Steering | None = None
+        self._steers_tls = False
         self._divert: Callable[[socket.socket, str], bool] = lambda client, peer: False
         self._address: tuple[str, int] | None = None
         self._closed = asyncio.Event()
@@ -247,6 +253,7 @@ class ClientGateway:
         self.table.start()
         failing_port = port
         try:
+            self.intake.start(self._policy)
             if own_port is not None:
                 failing_port = own_port
                 # The supervisor keeps this port reserved, so it must be bound as a shared port.
@@ -257,6 +264,7 @@ class ClientGateway:
             else:
                 self._address = await self._acceptor.listen(host, port, shared=shared or own_port is not None)
         except OSError as error:
+            self.intake.stop()
             self.table.stop()
             raise StartError(explain_bind_error("gateway", host, failing_port, error)) from error
 
@@ -309,13 +317,15 @@ class ClientGateway:
                 self._tls, self.certificate, self.certificate_file = tls, certificate, settings.tls_certificate
             self._policy, self.settings = policy, settings
             self.table.reconfigure(settings)
+            if self.is_serving:
+                self.intake.set_policy(policy)
 
         return apply
 
     def expect_certificate(self, find_challenge: Callable[[], ssl.SSLContext | None]) -> None:
         """Use TLS with the certificates of `use_certificate`, and close the sockets of clients until the first one.
 
-        `find_challenge` is called for each new socket. It returns the context for a pending ACME challenge, or None.
+        `find_challenge` is called before sockets are accepted. It returns the context for a pending ACME challenge, or None.
         """
         self._tls, self._find_challenge = GatewayTls.without_certificate(), find_challenge
 
@@ -379,6 +389,7 @@ class ClientGateway:
         self._acceptor.close()
         self._local_acceptor.close()
         await run_staggered(list(table.sockets), lambda socket: socket.close(code, reason), spread_seconds)
+        self.intake.stop()
         table.abort_half_open()
         timeout = table.close_seconds + table.linger_seconds if patience_seconds is None else patience_seconds
         if not await table.wait_until_empty(timeout):
@@ -431,12 +442,10 @@ class ClientGateway:
     def steer_by_room(self, steering: Steering, *, with_tls: bool = False) -> None:
         """Offer each new socket to `steering` whose request names a room, by `?room=` or in the token of a LiveKit client.
 
-        Sockets with TLS are only offered `with_tls`, and if they use TLS 1.3 and the settings have several workers. The
-        gateway must then have started.
+        Sockets with TLS are only offered `with_tls`, and if they use TLS 1.3 and the settings have several workers.
         """
-        self._steering = steering
-        if with_tls and self.table.handshakes is None:
-            self.table.handshakes = HandshakePoller(self.table.loop)
+        self._steering, self._steers_tls = steering, with_tls
+        self.intake.find_inbox = lambda room: None
 
     def is_routed(self, connection: Connection) -> bool:
         """Return whether a load balancer may have chosen this node by the client's room."""
@@ -504,16 +513,29 @@ class ClientGateway:
         """Return whether a client has closed its connection before the TLS handshake. A plain HTTP client may still read."""
         return self._tls is not None and has_peer_closed(client.fileno())
 
+    def _accept_natively(self, listener: socket.socket, batch: AcceptBatch) -> tuple[int, bool] | None:
+        """Let the intake accept connections, unless it would have nothing to do, or Python must see their sockets unread."""
+        tls = self._current_tls()
+        is_native = (
+            self.intake.find_inbox is not None if tls is None else tls.config is not None and tls.challenge is None
+        )
+        if not is_native or self.table.draining:
+            return None
+        return self.intake.accept(listener, None if tls is None else tls.config, batch)
+
+    def _open_kept(
+        self, client: socket.socket, peer: str, deadline: float, handshake: TlsHandshake | None, room: str | None
+    ) -> None:
+        layer = None if self._tls is None else self._tls.new_layer(self.table, client, handshake)
+        steer = None
+        if self._steering is not None and room is not None and (layer is None or self._steers_tls):
+            steer = partial(self._steering, room, client, peer)
+        PendingUpgrade(self.table, self._policy, self._connected, peer).open_kept(client, deadline, layer, steer)
+
     def _accepted(self, client: socket.socket, address: Address) -> None:
-        peer, steering = address[0], self._steering
-        if self.table.draining and self._divert(client, peer):
-            return
-        upgrade, tls = PendingUpgrade(self.table, self._policy, self._connected, peer), self._current_tls()
-        may_move = tls is None or (self.table.handshakes is not None and tls.is_movable and tls.challenge is None)
-        if steering is not None and may_move:
-            upgrade.open_or_steer(client, tls, steering)
-        else:
-            upgrade.open(client, tls)
+        peer = address[0]
+        if not (self.table.draining and self._divert(client, peer)):
+            PendingUpgrade(self.table, self._policy, self._connected, peer).open(client, self._tls)
 
     def _accepted_locally(self, client: socket.socket, address: Address) -> None:
         policy = HandshakePolicy(self.settings.path, is_local=True)

@@ -11,12 +11,11 @@ from itertools import count
 from typing import Any, Protocol
 
 from palaver.gateway.counters import GatewayCounters
-from palaver.gateway.handshake_poller import HandshakePoller
 from palaver.gateway.keepalive import CHECKS_PER_PING
 from palaver.gateway.message_handler import Message, MessageHandler
 from palaver.gateway.page_source import PageSource
 from palaver.gateway.refusal import HttpRefusal, RefusalLog
-from palaver.native import Outboxes
+from palaver.native import HalfOpenCounts, Outboxes
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.codec import KEEPALIVE_FRAMES
 from palaver.settings import GatewaySettings
@@ -178,14 +177,18 @@ class ConnectionTable:
         self.outboxes: Outboxes[Socket] = Outboxes(self._flush_soon, settings.outbox_shed_bytes, WRITE_BYTES)
         self.deferred_data: dict[DeferredInputReceiver, bytes] = {}
         """Client data that is buffered while the node recovers from a stall (`may_read`), by reader. These sockets are paused."""
-        self.counters = GatewayCounters(self.outboxes)
+        self.half_open_counts = HalfOpenCounts(
+            settings.ipv6_prefix, settings.max_half_open, settings.max_half_open_per_address
+        )
+        """Numbers of the sockets in `half_open` and in the gateway's SocketIntake."""
+        self.counters = GatewayCounters(self.outboxes, self.half_open_counts)
         self.refusal_log = RefusalLog(clock)
         self.limit_log = RefusalLog(clock)
         """Log of authenticated clients that exceed a size or rate limit. Unlike refusals, these raise no health issue."""
         self.sockets: set[Socket] = set()
         self.half_open: set[TimerEntry] = set()
-        self.handshakes: HandshakePoller | None = None
-        """Poller of a gateway that steers sockets with TLS."""
+        self.on_tick: Callable[[float], None] | None = None
+        """Function that gets the time at each tick, for deadlines that are not in the wheel."""
         self.door: HttpRequestHandler | None = None
         self.pages: PageSource | None = None
         self.log_in: Callable[[Any, bytes, bool, Mapping[str, Any]], None] = lambda client, head, is_secure, scope: None
@@ -219,7 +222,6 @@ class ConnectionTable:
         self._draining_since = 0.0
         self._connected_before_drain: frozenset[str] = frozenset()
         """Addresses of the clients that were connected when the drain began."""
-        self._half_open_per_address: dict[str, int] = {}
         self._head_bytes = 0
         """Size of the request heads that were parsed in this turn of the event loop."""
         self._waiting_heads: deque[tuple[int, Callable[[], None]]] = deque()
@@ -236,6 +238,8 @@ class ConnectionTable:
         self.refusal_log.reset()
         self.limit_log.reset()
         self.outboxes.long_bytes = settings.outbox_shed_bytes
+        self.half_open_counts.max_total = settings.max_half_open
+        self.half_open_counts.max_per_address = settings.max_half_open_per_address
         for table in self.followers:
             table.reconfigure(settings)
 
@@ -243,15 +247,14 @@ class ConnectionTable:
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
-        if self.handshakes is not None:
-            self.handshakes.close()
-            self.handshakes = None
 
     def tick(self) -> None:
         """Process expired deadlines, and send keepalives. Called by the timer, and by tests that move the clock."""
         now = self.clock()
         self.outboxes.send_keepalives(now, QUIET_SECONDS, KEEPALIVE_FRAMES if self.sends_keepalives() else None)
         self.wheel.advance(now)
+        if self.on_tick is not None:
+            self.on_tick(now)
 
     def _on_timer(self) -> None:
         self._schedule_tick()
@@ -288,27 +291,21 @@ class ConnectionTable:
 
     def admit_half_open(self, entry: TimerEntry, address: str, is_proxy: bool) -> bool:
         """Register a socket before its handshake. Return False if there are too many. Proxies have no limit per address."""
-        key = limit_key(address, self._ipv6_prefix)
-        settings, from_address = self.settings, self._half_open_per_address.get(key, 0)
-        if len(self.half_open) >= settings.max_half_open or (
-            not is_proxy and from_address >= settings.max_half_open_per_address
-        ):
-            return False
+        is_admitted = self.half_open_counts.admit(address, is_proxy)
+        if is_admitted:
+            self.add_half_open(entry, self.clock() + self.settings.handshake_seconds)
+        return is_admitted
+
+    def add_half_open(self, entry: TimerEntry, deadline: float) -> None:
+        """Register a socket that `half_open_counts` has admitted."""
         self.half_open.add(entry)
-        self._half_open_per_address[key] = from_address + 1
-        self.counters.half_open = len(self.half_open)
-        self.wheel.set(entry, self.clock() + settings.handshake_seconds)
-        return True
+        self.wheel.set(entry, deadline)
 
     def has_spare_half_open(self, address: str | None = None) -> bool:
         """Return whether at most half of the allowed half-open sockets are in use, in total and, if given, for an address."""
-        from_address = (
-            0 if address is None else self._half_open_per_address.get(limit_key(address, self._ipv6_prefix), 0)
-        )
-        settings = self.settings
-        return (
-            2 * len(self.half_open) <= settings.max_half_open and 2 * from_address <= settings.max_half_open_per_address
-        )
+        counts = self.half_open_counts
+        from_address = 0 if address is None else counts.count(address)
+        return 2 * counts.total <= counts.max_total and 2 * from_address <= counts.max_per_address
 
     def admit_head(self, size: int) -> bool:
         """Return whether a request head of `size` bytes may be parsed in this turn of the event loop, and count it if so."""
@@ -330,13 +327,16 @@ class ConnectionTable:
 
     def release_half_open(self, entry: TimerEntry, address: str) -> None:
         if entry in self.half_open:
-            _decrement(self._half_open_per_address, limit_key(address, self._ipv6_prefix))
+            self.half_open_counts.release(address)
             self.discard_half_open(entry)
 
     def discard_half_open(self, entry: TimerEntry) -> None:
         """Remove an entry of `half_open` that does not count against the limit of its address."""
         self.half_open.discard(entry)
-        self.counters.half_open = len(self.half_open)
+        self.notify_if_empty()
+
+    def notify_if_empty(self) -> None:
+        """Wake `wait_until_empty` if the last socket may have been closed."""
         if not (self.sockets or self.half_open):
             self._empty.set()
 
@@ -389,14 +389,13 @@ class ConnectionTable:
             self.counters.connections_open -= 1
             _decrement(self._per_address, limit_key(socket.address, self._ipv6_prefix))
             self.wheel.discard(socket)
-            if not (self.sockets or self.half_open):
-                self._empty.set()
+            self.notify_if_empty()
 
     async def wait_until_empty(self, seconds: float) -> bool:
         """Wait at most `seconds` until all sockets are closed, and return whether they are."""
         try:
             async with timeout_after(seconds):
-                while self.sockets or self.half_open:
+                while self.sockets or self.half_open or self.half_open_counts.total:
                     self._empty.clear()
                     await self._empty.wait()
         except TimeoutError:

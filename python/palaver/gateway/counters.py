@@ -6,7 +6,7 @@ from collections import Counter
 from typing import Any
 
 from palaver.gateway.frames import ABNORMAL, NO_STATUS
-from palaver.native import InputCounters, Outboxes
+from palaver.native import HalfOpenCounts, InputCounters, Outboxes
 from palaver.protocol.close_codes import CloseCode
 
 OTHER_CODE = 0
@@ -18,12 +18,11 @@ _NAMED_CODES = frozenset(CloseCode) | {1001, NO_STATUS, ABNORMAL, 1008, 1010, 10
 class GatewayCounters(InputCounters):
     """Counters since the start. Only `connections_open` and `half_open` can decrease."""
 
-    def __init__(self, outboxes: Outboxes[Any]) -> None:
+    def __init__(self, outboxes: Outboxes[Any], half_open: HalfOpenCounts | None = None) -> None:
         self._outboxes = outboxes
+        self._half_open = half_open
         self.connections_open = 0
         self.connections_total = 0
-        self.half_open = 0
-        """Number of sockets with an unfinished HTTP upgrade."""
         self.closes: Counter[int] = Counter()
         """Ended connections by close code, from either side. 1006: no CLOSE frame, 0: an unregistered code."""
         self.refused: Counter[int] = Counter()
@@ -43,6 +42,11 @@ class GatewayCounters(InputCounters):
         """WebSockets passed to the worker of their room when they joined or resumed."""
         self.tls_handshakes = {"full": 0, "resumed": 0}
         """TLS handshakes by kind, counted when the client's first data arrive."""
+
+    @property
+    def half_open(self) -> int:
+        """Number of sockets with an unfinished HTTP upgrade."""
+        return 0 if self._half_open is None else self._half_open.total
 
     @property
     def bytes_out(self) -> int:

@@ -8,7 +8,7 @@ from functools import lru_cache
 from hashlib import sha1
 from http import HTTPStatus
 from typing import Final, NamedTuple
-from urllib.parse import parse_qs, unquote_plus
+from urllib.parse import parse_qs
 
 from palaver.gateway.handshake_advice import FORWARD_UPGRADE_HEADERS, OLD_WEBSOCKET_VERSION, PROXY_PROTOCOL
 from palaver.gateway.policy import HandshakePolicy
@@ -33,7 +33,6 @@ _UPGRADE_HEADERS = (("Upgrade", "websocket"), ("Connection", "Upgrade"))
 _ACCEPT_GUID = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11"
 
 _HEALTH_PROBE = re.compile(rb"(GET|HEAD) / HTTP/1\.[01](?:\r\n|\Z)")
-_ROOM_HINT = re.compile(rb"GET ([^ ?]*)\?(?:(?!room=)[^ &]*&)*room=([^ &]+)[ &]")
 _WEBSOCKET = re.compile(rb"\r\n(?:upgrade:(?![ \t]*h2c?\b)|sec-websocket-[a-z]+:)", re.IGNORECASE)
 
 _TOKEN = re.compile(r"[!#$%&'*+\-.^_`|~0-9A-Za-z]+")
@@ -115,19 +114,6 @@ def may_be_stun(head: bytes | bytearray) -> bool:
 def is_websocket_request(head: bytes) -> bool:
     """Return whether a request has a header of a WebSocket handshake. A proxy may have dropped the others."""
     return _WEBSOCKET.search(head) is not None
-
-
-def room_hint(start: bytes, path: str) -> str | None:
-    """Return the value of `?room=` in the first bytes of a request for `path`, or None. The value is not authenticated."""
-    match = _ROOM_HINT.match(start)
-    if match is None or match[1].decode("latin-1") != path:
-        return None
-    return unquote_plus(match[2].decode("latin-1"))
-
-
-def names_room(head: bytes) -> bool:
-    """Return whether the URL of a request has a value for `?room=`."""
-    return _ROOM_HINT.match(head) is not None
 
 
 def head_too_large(reason: str) -> HttpRefusal:

@@ -49,10 +49,10 @@ class HandshakePolicy:
             if not is_origin_entry(origin):
                 raise SettingsError(f"gateway.origins: {origin!r} is not {ORIGIN_RULE}")
         self.origins = AllowedOrigins(origins)
-        self._proxies: list[IPv4Network | IPv6Network] = []
+        self.proxies: list[IPv4Network | IPv6Network] = []
         for proxy in trusted_proxies:
             try:
-                self._proxies.append(ip_network(proxy, strict=False))
+                self.proxies.append(ip_network(proxy, strict=False))
             except ValueError:
                 raise SettingsError(f"gateway.trusted_proxies: {proxy!r} is not an address or network") from None
 
@@ -83,10 +83,10 @@ class HandshakePolicy:
         return page == requested or (same_machine and int(port) in self._page_ports)
 
     def is_proxy(self, address: str) -> bool:
-        if not self._proxies or not address:
+        if not self.proxies or not address:
             return False
         parsed = ip_address(address)
-        return any(parsed in network for network in self._proxies)
+        return any(parsed in network for network in self.proxies)
 
     def client_address(self, peer: str, forwarded_for: Sequence[str]) -> str:
         """Return the client's address by following X-Forwarded-For from its end while the hops are trusted proxies.

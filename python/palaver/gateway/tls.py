@@ -11,7 +11,7 @@ from typing import Any, Final, cast
 
 from palaver.core import CoreError
 from palaver.gateway.connection_table import READ_BYTES, ConnectionTable, log
-from palaver.native import TlsServerConfig, TlsStream
+from palaver.native import TlsHandshake, TlsServerConfig, TlsStream
 from palaver.net.acceptor import open_transport
 from palaver.settings import GatewaySettings
 from palaver.settings.tls import read_chain, read_pem, server_tls
@@ -29,15 +29,14 @@ class GatewayTls:
     OpenSSL always loads the files, so the same files are valid, with the same errors, whichever library serves the clients.
     """
 
-    def __init__(self, context: ssl.SSLContext, config: TlsServerConfig | None, is_movable: bool = False) -> None:
+    def __init__(self, context: ssl.SSLContext, config: TlsServerConfig | None) -> None:
         self.context = context
-        self.is_movable = is_movable
-        """Whether connections with TLS 1.3 can move to another process."""
         self.has_certificate = True
         """False until the first certificate has arrived by ACME."""
         self.challenge: ssl.SSLContext | None = None
         """Context that answers the pending challenge of a certificate authority."""
-        self._config = config
+        self.config = config
+        """Configuration of rustls, or None if Python's TLS serves the clients."""
         self._ciphertext = memoryview(bytearray(READ_BYTES))
         """Shared buffer into which all sockets read. The plaintext goes to the read buffer of the connection table."""
 
@@ -49,7 +48,7 @@ class GatewayTls:
             return None
         try:
             is_movable = settings.workers != 1
-            return cls(context, _native_config(settings, context, is_movable, ticket_secrets), is_movable)
+            return cls(context, _native_config(settings, context, is_movable, ticket_secrets))
         except (CoreError, OSError) as error:
             log.info("the gateway uses Python's TLS, which costs more CPU and memory", extra={"reason": str(error)})
             return cls(context, None)
@@ -71,7 +70,7 @@ class GatewayTls:
 
         `on_failure` also gets the error of a failed handshake.
         """
-        if self._config is None:
+        if self.config is None:
             return open_transport(
                 table.loop,
                 client,
@@ -83,9 +82,11 @@ class GatewayTls:
             )
         return self.new_layer(table, client).open(client, protocol, on_failure)
 
-    def new_layer(self, table: ConnectionTable, client: socket.socket, state: TlsState | None = None) -> TlsTransport:
-        """Return the native TLS layer for a new socket, or for one with the `state` from another process. Raises CoreError."""
-        origin = state or self._config
+    def new_layer(
+        self, table: ConnectionTable, client: socket.socket, state: TlsHandshake | TlsState | None = None
+    ) -> TlsTransport:
+        """Return the native TLS layer for a new socket, or for one whose handshake has left a `state`. Raises CoreError."""
+        origin = state or self.config
         assert origin is not None, "only rustls begins connections with a native layer"
         return TlsTransport(origin, self._ciphertext, self.context, table, client.fileno())
 
@@ -96,7 +97,7 @@ def is_session_resumed(transport: asyncio.BaseTransport | TlsTransport) -> bool 
     return None if tls is None else tls.session_reused
 
 
-def _tls_error(reason: str) -> ssl.SSLError:
+def tls_error(reason: str) -> ssl.SSLError:
     error = ssl.SSLError(ssl.SSL_ERROR_SSL, reason)
     error.reason = reason
     return error
@@ -138,7 +139,7 @@ class TlsTransport(TlsStream, asyncio.BufferedProtocol):
 
     def __init__(
         self,
-        origin: TlsServerConfig | TlsState,
+        origin: TlsServerConfig | TlsHandshake | TlsState,
         buffer: memoryview,
         context: ssl.SSLContext,
         table: ConnectionTable,
@@ -152,16 +153,6 @@ class TlsTransport(TlsStream, asyncio.BufferedProtocol):
         self._has_sent_eof = False
         self._on_failure: FailureCallback | None = None
         self._close_timer: asyncio.TimerHandle | None = None
-
-    def negotiate(self) -> bytes | None:
-        """Continue the handshake before `open`, which saves a socket that will move the cost of a transport. Raises OSError.
-
-        Return None until the socket needs a transport, and then the first plaintext, if any. The protocol gets that, too.
-        """
-        try:
-            return self._negotiate(self.descriptor)
-        except CoreError as error:
-            raise _tls_error(str(error)) from None
 
     def move(self, transfer: Callable[[TlsState], bool]) -> bool:
         """Pass the state to another process by `transfer`. Return False if the connection stays, as with TLS 1.2."""
@@ -210,7 +201,7 @@ class TlsTransport(TlsStream, asyncio.BufferedProtocol):
         self.write(b"")
 
     def _fail(self, reason: str) -> None:
-        self._report_failure(_tls_error(reason))
+        self._report_failure(tls_error(reason))
         self.abort()
 
     def _close_notify_received(self) -> None:
@@ -292,7 +283,7 @@ class TlsTransport(TlsStream, asyncio.BufferedProtocol):
     # --- internal ---
 
     def _catch_up(self) -> None:
-        """Pass on the plaintext and the ciphertext that `negotiate` or another process has left."""
+        """Pass on the plaintext and the ciphertext that a HandshakePool or another process has left."""
         protocol = self._protocol
         self._deliver_safely()
         if self._protocol is protocol:  # otherwise the next protocol's response takes the ciphertext along

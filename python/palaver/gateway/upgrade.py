@@ -29,13 +29,12 @@ from palaver.gateway.handshake import (
     client_address,
     head_too_large,
     may_be_stun,
-    names_room,
-    room_hint,
 )
 from palaver.gateway.page_transfer import PIECE_BYTES, PageTransfer, encode_head, limit_buffers, parse_page_request
 from palaver.gateway.policy import HandshakePolicy, normal_address
 from palaver.gateway.refusal import ONE_PROXY_ADDRESS, HttpRefusal
 from palaver.gateway.tls import GatewayTls, TlsState, TlsTransport, is_session_resumed
+from palaver.native import room_hint
 from palaver.net.acceptor import RESERVED_DESCRIPTORS, lowest_reserved_descriptor, open_transport
 
 _NO_RESPONSE: Final = 0
@@ -83,7 +82,7 @@ class PendingUpgrade(asyncio.BufferedProtocol):
         self._transport: asyncio.Transport | None = None
         self._opening: asyncio.Future[Any] | None = None
         self._silent_socket: socket.socket | None = None
-        """Socket without a transport, whose first bytes are awaited for steering or because of a challenge."""
+        """Socket without a transport, whose first bytes are awaited because of a challenge."""
         self._policy = policy
         self._on_connected = connected
         self._descriptor = -1
@@ -98,25 +97,21 @@ class PendingUpgrade(asyncio.BufferedProtocol):
         if self._admit(client):
             self._open(client, tls)
 
-    def open_or_steer(self, client: socket.socket, tls: GatewayTls | None, steer: Steering) -> None:
-        """Offer a socket to `steer` if its request names a room, and answer the request if the socket stays.
-
-        `tls` must be movable. A socket that has sent nothing yet waits as a half-open one. TCP_DEFER_ACCEPT would hide it from
-        the limits.
-        """
-        if tls is not None:
-            if self._admit(client):
-                assert self._table.handshakes is not None, "the gateway steers sockets with TLS"
-                self._silent_socket = client
-                negotiate = partial(self._negotiate, tls.new_layer(self._table, client), steer)
-                self._table.handshakes.add(client.fileno(), negotiate)
-                negotiate()  # the ClientHello has mostly arrived
-        elif (start := _peek(client)) is None:
-            if self._admit(client):
-                self._silent_socket = client
-                self._table.loop.add_reader(client.fileno(), self._first_bytes_arrived, steer)
-        elif not self._is_steered(client, start, steer):
-            self.open(client, None)
+    def open_kept(
+        self,
+        client: socket.socket,
+        deadline: float,
+        layer: TlsTransport | None,
+        steer: Callable[..., bool] | None,
+    ) -> None:
+        """Continue with a socket that the SocketIntake has admitted, unless `steer()` or `steer(TLS state)` takes the socket."""
+        self._table.add_half_open(self, deadline)
+        if steer is not None and self._is_steered(layer, steer):
+            self.clean_up()
+        elif layer is None:
+            self._open(client, None)
+        else:
+            self._opening = layer.open(client, self, self._opening_failed)
 
     def open_steered(self, client: socket.socket, tls: GatewayTls | None, state: TlsState | None) -> None:
         """Continue the handshake on a socket that another process has accepted, within the limits of this process."""
@@ -131,44 +126,19 @@ class PendingUpgrade(asyncio.BufferedProtocol):
                 client.close()
                 self._opening_failed(error)
 
-    def _first_bytes_arrived(self, steer: Steering) -> None:
-        client = self._take_silent_socket()
-        if self._is_steered(client, _peek(client) or b"", steer):
-            self.clean_up()
-        else:
-            self._open(client, None)
-
-    def _negotiate(self, layer: TlsTransport, steer: Steering) -> None:
-        """Continue the TLS handshake, and steer the socket by the request that follows."""
-        try:
-            start = layer.negotiate()
-        except OSError as error:
-            self._take_silent_socket().close()
-            self._opening_failed(error)
-            return
-        if start is None:
-            return
-        client, room, is_resumed = self._take_silent_socket(), self._room_hint(start), layer.session_reused
-        if room is not None and layer.move(partial(steer, room, client, self._peer)):
-            self._table.counters.count_handshake(is_resumed)
-            self.clean_up()
-        else:
-            self._opening = layer.open(client, self, self._opening_failed)
-
     def _take_silent_socket(self) -> socket.socket:
         client, self._silent_socket = self._silent_socket, None
         assert client is not None, "the socket is watched only while it is silent"
-        if self._table.handshakes is None or not self._table.handshakes.discard(client.fileno()):
-            self._table.loop.remove_reader(client.fileno())
+        self._table.loop.remove_reader(client.fileno())
         return client
 
-    def _is_steered(self, client: socket.socket, start: bytes, steer: Steering) -> bool:
-        room = self._room_hint(start)
-        return room is not None and steer(room, client, self._peer)
-
-    def _room_hint(self, start: bytes) -> str | None:
-        room, door = room_hint(start, self._policy.path), self._table.door
-        return door.room_hint(start) if room is None and door is not None else room
+    def _is_steered(self, layer: TlsTransport | None, steer: Callable[..., bool]) -> bool:
+        if layer is None:
+            return steer()
+        is_resumed = layer.session_reused
+        if is_moved := layer.move(steer):
+            self._table.counters.count_handshake(is_resumed)
+        return is_moved
 
     def _admit(self, client: socket.socket) -> bool:
         """Count the socket as half-open and start its time limit. Close the socket and return False if there are too many."""
@@ -178,8 +148,7 @@ class PendingUpgrade(asyncio.BufferedProtocol):
         return is_admitted
 
     def _close_refused(self, client: socket.socket, kind: str, advice: str) -> None:
-        self._table.counters.refused[_NO_RESPONSE] += 1
-        self._table.refusal_log.warn(kind, advice, self._peer)
+        record_limit(self._table, self._peer, kind, advice)
         client.close()
 
     def _open(self, client: socket.socket, tls: GatewayTls | None) -> None:
@@ -207,7 +176,7 @@ class PendingUpgrade(asyncio.BufferedProtocol):
 
     def _hello_arrived(self, tls: GatewayTls, challenge: ssl.SSLContext, awaited_size: int) -> None:
         client = self._take_silent_socket()
-        start = _peek(client, MAX_HELLO_BYTES) or b""
+        start = _peek_hello(client)
         is_challenge, needed_size = examine_hello(start)
         if needed_size and len(start) >= awaited_size:  # with fewer bytes, the client has closed the connection
             self._silent_socket = client
@@ -371,7 +340,7 @@ class PendingUpgrade(asyncio.BufferedProtocol):
             self._table, self._open_transport(), upgrade.address, upgrade.bearer, upgrade.host
         )
         connection.is_local, connection.may_reset = self._policy.is_local, upgrade.may_reset
-        connection.has_room_hint = names_room(head)
+        connection.has_room_hint = room_hint(head, self._policy.path) is not None
         connection.push_frame(upgrade.response())  # sent with all other frames of this loop turn
         reader = connection.attach(self._descriptor)
         self._on_connected(connection)
@@ -403,10 +372,7 @@ class PendingUpgrade(asyncio.BufferedProtocol):
 
     def _abort_refused(self, kind: str, advice: str) -> None:
         self._is_answered = True
-        self._table.counters.refused[_NO_RESPONSE] += 1
-        self._table.refusal_log.warn(kind, advice, self._peer)
-        if advice:
-            self._table.report_refusal(self._peer, "handshake", advice)
+        record_abort(self._table, self._peer, kind, advice)
         self._abort()
 
     def _abort(self) -> None:
@@ -414,8 +380,9 @@ class PendingUpgrade(asyncio.BufferedProtocol):
             self._transport.abort()
         elif self._opening is not None:
             self._opening.cancel()
-        elif self._silent_socket is not None:
-            self._take_silent_socket().close()
+        else:
+            if self._silent_socket is not None:
+                self._take_silent_socket().close()
             self.clean_up()
 
 
@@ -424,14 +391,25 @@ def _set_low_water_mark(client: socket.socket, size: int) -> None:
         client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, size)
 
 
-def _peek(client: socket.socket, size: int = MAX_HEAD_BYTES) -> bytes | None:
-    """Return the first bytes from a socket and leave them unread. Return None if nothing has arrived yet."""
+def _peek_hello(client: socket.socket) -> bytes:
+    """Return the first bytes from a socket and leave them unread."""
     try:
-        return client.recv(size, _PEEK)
-    except BlockingIOError:
-        return None
+        return client.recv(MAX_HELLO_BYTES, _PEEK)
     except OSError:  # the transport will find the connection closed
         return b""
+
+
+def record_limit(table: ConnectionTable, peer: str, kind: str, advice: str) -> None:
+    """Count and log a socket that is closed without a response because of a limit."""
+    table.counters.refused[_NO_RESPONSE] += 1
+    table.refusal_log.warn(kind, advice, peer)
+
+
+def record_abort(table: ConnectionTable, peer: str, kind: str, advice: str) -> None:
+    """Count and log a socket that is closed without a response because of its client, and report any advice."""
+    record_limit(table, peer, kind, advice)
+    if advice:
+        table.report_refusal(peer, "handshake", advice)
 
 
 def record_refusal(table: ConnectionTable, refusal: HttpRefusal, peer: str, address: str = "") -> None:

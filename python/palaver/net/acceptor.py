@@ -37,6 +37,12 @@ PAUSE_SECONDS: Final = 0.25
 
 _EXHAUSTED: Final = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
 
+AcceptBatch = tuple[int, int, bool]
+"""Maximum number of connections to accept, lowest reserved file descriptor, and whether the connections have waited."""
+BatchAcceptor = Callable[[socket.socket, AcceptBatch], tuple[int, bool] | None]
+"""Function that accepts connections from a listener, and returns their number and whether the backlog is empty, or None if it
+leaves them to the Acceptor. Raises OSError, with EMFILE also after a connection has got a reserved descriptor."""
+
 
 class _AcceptedSocket(socket.socket):
     """Socket with constant `type` and `family`. `socket.socket` computes both on every access, and uvloop reads them thrice."""
@@ -117,12 +123,15 @@ class Acceptor:
         on_accept: Callable[[socket.socket, Address], None],
         is_abandoned: Callable[[socket.socket], bool] = lambda client: False,
         needs_short_turns: Callable[[], bool] = lambda: False,
+        accept_batch: BatchAcceptor = lambda listener, batch: None,
     ) -> None:
         """Create an acceptor. A connection that has waited is closed without a handshake if it `is_abandoned` by its client.
 
         While the process `needs_short_turns`, only MIN_ACCEPTS_PER_TURN connections are accepted in each iteration.
+        `on_accept` gets only the connections that `accept_batch` leaves.
         """
         self._needs_short_turns = needs_short_turns
+        self._accept_batch = accept_batch
         self._on_accept = on_accept
         self._is_abandoned = is_abandoned
         self._loop: asyncio.AbstractEventLoop
@@ -191,25 +200,34 @@ class Acceptor:
 
     def _accept(self, listener: socket.socket) -> None:
         ceiling = lowest_reserved_descriptor(self.reserved_descriptors)
-        family = listener.family
-        kind = _SOCKET_CLASSES[family]
         began = time.monotonic()
-        accepted, allowed = 0, min(self.pace.begin_turn(began), self.max_accepts_per_turn)
+        allowed = min(self.pace.begin_turn(began), self.max_accepts_per_turn)
         if self._needs_short_turns():
             allowed = MIN_ACCEPTS_PER_TURN
+        try:
+            outcome = self._accept_batch(listener, (allowed, ceiling, self.pace.is_behind))
+            accepted, is_empty = outcome or self._accept_each(listener, allowed, ceiling)
+        except OSError as error:
+            if error.errno not in _EXHAUSTED:
+                raise
+            self._handle_exhaustion()
+            return
+        if is_empty:
+            self.pace.record_empty(accepted)
+        else:
+            self.pace.record_backlog(began)
+
+    def _accept_each(self, listener: socket.socket, allowed: int, ceiling: int) -> tuple[int, bool]:
+        """Pass connections to `on_accept`. Return and raise like a BatchAcceptor."""
+        accepted, family = 0, listener.family
+        kind = _SOCKET_CLASSES[family]
         for _ in range(BACKLOG):
             if accepted >= allowed:
                 break
             try:
                 descriptor, address = listener._accept()  # type: ignore[attr-defined]  # `accept` would create a socket object
             except (BlockingIOError, InterruptedError, ConnectionAbortedError):
-                self.pace.record_empty(accepted)
-                return
-            except OSError as error:
-                if error.errno not in _EXHAUSTED:
-                    raise
-                self._handle_exhaustion()
-                return
+                return accepted, True
             client = kind(family, socket.SOCK_STREAM, 0, fileno=descriptor)
             if self._finish_at_once(client):
                 client.close()
@@ -217,9 +235,8 @@ class Acceptor:
             accepted += 1
             self._on_accept(parent_only(client), address)
             if descriptor >= ceiling:
-                self._handle_exhaustion()
-                return
-        self.pace.record_backlog(began)
+                raise OSError(errno.EMFILE, "only reserved file descriptors are free")
+        return accepted, False
 
     def _finish_at_once(self, client: socket.socket) -> bool:
         """Return whether a new connection needs no further work. It is then closed, and does not count against the pace."""
@@ -254,7 +271,7 @@ class Acceptor:
 
 
 def accepted_socket(descriptor: int, address: str) -> socket.socket:
-    """Return the socket for the descriptor of a connection that another process has accepted from the IP address."""
+    """Return the socket for the descriptor of a connection that the core or another process has accepted from the IP address."""
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     return parent_only(_SOCKET_CLASSES[family](family, socket.SOCK_STREAM, 0, fileno=descriptor))
 

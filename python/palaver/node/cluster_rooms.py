@@ -138,7 +138,7 @@ class RoomRouterDriver:
         self.forwarding.start(router, plane.messages)
         gateway.table.may_read, gateway.table.may_write = router.native_may_read, router.may_write
         if self._worker_handoff is not None:
-            gateway.steer_by_room(partial(self._worker_handoff.steer, router.ownership.likely_owner), with_tls=True)
+            gateway.intake.find_inbox = partial(self._worker_handoff.find_inbox, router.ownership.likely_owner)
             router.on_members = self._worker_handoff.set_members
             self._worker_handoff.set_members(router.roster.members)
             gateway.divert_while_draining(partial(self._worker_handoff.divert, lambda: router.roster.eligible))

@@ -24,7 +24,7 @@ from array import array
 from collections.abc import Callable, Container, Sequence
 from functools import partial
 from itertools import repeat
-from typing import Final, NamedTuple, Protocol
+from typing import Final, Protocol
 
 import msgspec
 from msgspec import Struct
@@ -111,7 +111,10 @@ class TransferredClient(Struct, frozen=True, tag="Client", array_like=True):
 
 
 class SteeredSockets(Struct, frozen=True, tag="Steered", array_like=True):
-    """Accepted sockets whose requests have not been answered. The sockets are attached to the message."""
+    """Accepted sockets whose requests have not been answered. The sockets are attached to the message.
+
+    rust/bindings/src/gateway/worker_inbox.rs encodes this message, too.
+    """
 
     peers: list[str]
     """IP address of each socket's peer."""
@@ -127,13 +130,6 @@ class RingOffer(Struct, frozen=True, tag="Ring", array_like=True):
     member: NodeIncarnation
     link: int
     """Number of the first packet that the sender has received on the link."""
-
-
-class _SteeredSocket(NamedTuple):
-    client: socket.socket
-    peer: str
-    tls: TlsState | None = None
-    room: str = ""
 
 
 _encode = msgspec.msgpack.Encoder().encode
@@ -165,8 +161,8 @@ class WorkerHandoff:
         self._links: ClusterLinks | None = None
         self._ring_offers: dict[str, tuple[RingOffer, Sequence[int]]] = {}
         """Offers that have arrived before their link was open, with their descriptors, by node id."""
-        self._steered: dict[int, list[_SteeredSocket]] = {}
-        """Sockets that leave at the end of this turn of the event loop, by the number of the receiver."""
+        self._diverted: dict[int, list[tuple[socket.socket, str]]] = {}
+        """Sockets and peer addresses that leave at the end of this turn of the event loop, by the number of the receiver."""
         self._buffer = bytearray(2 * MAX_CLIENT_BYTES)
         self._own_member: NodeIncarnation
         self._gateway: ClientGateway
@@ -232,55 +228,39 @@ class WorkerHandoff:
             return True
         return False
 
-    def steer(
-        self,
-        owner_of: Callable[[str], NodeIncarnation],
-        room: str,
-        client: socket.socket,
-        peer: str,
-        tls: TlsState | None = None,
-    ) -> bool:
-        """Pass a new socket to the worker `owner_of(room)`. Return False if the socket must stay with this worker."""
+    def find_inbox(self, owner_of: Callable[[str], NodeIncarnation], room: str) -> int | None:
+        """Return the descriptor of the inbox of the worker `owner_of(room)`, or None if the room's new sockets must stay."""
         worker = self._workers.get(owner_of(room))
         if worker is None or room in worker.crowded_rooms:
-            return False
-        if tls is not None and worker.tls_format != TLS_STATE_FORMAT:
-            return False
-        self._queue_steered(worker, _SteeredSocket(client, peer, tls, room))
-        return True
+            return None
+        if worker.tls_format != TLS_STATE_FORMAT and self._gateway.has_tls:
+            return None
+        return self._inboxes[worker.number].fileno()
 
     def divert(self, serving: Callable[[], Container[str]], client: socket.socket, peer: str) -> bool:
         """Pass an unread socket to any worker whose node id is in `serving()`. Return False if there is no such worker."""
         workers = [worker for member, worker in self._workers.items() if member.node in serving()]
         if workers:
-            self._queue_steered(random.choice(workers), _SteeredSocket(client, peer))
+            if not self._diverted:
+                asyncio.get_running_loop().call_soon(self._send_diverted)
+            self._diverted.setdefault(random.choice(workers).number, []).append((client, peer))
         return bool(workers)
 
-    def _queue_steered(self, worker: WorkerAnnouncement, steered: _SteeredSocket) -> None:
-        if not self._steered:
-            asyncio.get_running_loop().call_soon(self._send_steered)
-        self._steered.setdefault(worker.number, []).append(steered)
+    def _send_diverted(self) -> None:
+        diverted, self._diverted = self._diverted, {}
+        for number, sockets in diverted.items():
+            for start in range(0, len(sockets), MAX_CLIENTS_PER_TURN):
+                self._send_batch(number, sockets[start : start + MAX_CLIENTS_PER_TURN])
 
-    def _send_steered(self) -> None:
-        steered, self._steered = self._steered, {}
-        for number, batch in steered.items():
-            self._send_batch(number, batch)
-
-    def _send_batch(self, number: int, batch: list[_SteeredSocket]) -> None:
-        """Send sockets to a worker, in several messages if necessary, and keep those that cannot be sent."""
-        clients, peers, states, rooms = map(list, zip(*batch, strict=True))
-        message = _encode(SteeredSockets(peers, states, rooms))
-        fits = len(message) <= MAX_CLIENT_BYTES and len(batch) <= MAX_CLIENTS_PER_TURN
-        if not fits and len(batch) > 1:
-            self._send_batch(number, batch[: len(batch) // 2])
-            self._send_batch(number, batch[len(batch) // 2 :])
-        elif fits and self._send(number, message, [client.fileno() for client in clients]):
-            self._gateway.counters.sockets_steered += len(rooms) - rooms.count("")  # diverted sockets name no room
-            for client in clients:
+    def _send_batch(self, number: int, batch: list[tuple[socket.socket, str]]) -> None:
+        """Send unread sockets to a worker, or answer them here if that fails."""
+        message = _encode(SteeredSockets([peer for _, peer in batch]))
+        is_sent = self._send(number, message, [client.fileno() for client, _ in batch])
+        for client, peer in batch:
+            if is_sent:
                 client.close()
-        else:
-            for client, peer, tls, _ in batch:
-                self._gateway.accept_steered(client, peer, tls)
+            else:
+                self._gateway.accept_steered(client, peer)
 
     def _announce(self, number: int, is_answer: bool) -> None:
         if not self._is_running or number in self._unannounced:

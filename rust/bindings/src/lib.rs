@@ -14,6 +14,8 @@ mod consensus;
 mod convert;
 mod error;
 mod exit;
+#[cfg(not(feature = "standalone"))]
+mod gateway;
 mod gossip;
 mod integers;
 mod listed;
@@ -94,8 +96,9 @@ mod _native {
     #[pymodule_export]
     use crate::{
         consensus::RaftReplica,
+        gateway::{half_open::HalfOpenCounts, handshake_pool::HandshakePool, room_hint::room_hint},
         gossip::link_pipe::EncryptedLinkPipe,
-        tls::stream::{TlsServerConfig, TlsStream},
+        tls::stream::{TlsHandshake, TlsServerConfig, TlsStream},
         tools::{LoadRun, simulate, simulation_scenarios},
         turn::TurnServer,
     };

@@ -4,11 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import socket
+import ssl
+import sys
+from collections import Counter
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
+from types import FrameType
 from typing import Any
 from unittest.mock import Mock
 
@@ -21,6 +25,7 @@ from harness.simulation.clock import Clock
 from harness.suite.waiting import is_readable, wait_until
 from palaver.gateway import ClientGateway, upgrade
 from palaver.links.port import NodeIncarnation
+from palaver.net.acceptor import FIRST_ACCEPTS_PER_TURN
 from palaver.node import worker_handoff
 from palaver.node.worker_handoff import CROWDED_PARTICIPANTS, MAX_CLIENTS_PER_TURN, WorkerHandoff
 from palaver.settings import Worker
@@ -58,9 +63,7 @@ async def two_workers(clock: Clock | None = None, **settings: Any) -> AsyncItera
                 stack.enter_context(inbox)
             handoff.start(member, gateway, Mock(sessions=Mock(rooms=workers.rooms)))
             stack.callback(handoff.stop)
-            gateway.steer_by_room(
-                partial(handoff.steer, lambda room: SECOND if room == "far" else FIRST), with_tls=True
-            )
+            gateway.intake.find_inbox = partial(handoff.find_inbox, lambda room: SECOND if room == "far" else FIRST)
             workers.gateways.append(gateway)
             workers.handoffs.append(handoff)
         await wait_until(lambda: all(handoff._workers for handoff in workers.handoffs))
@@ -84,6 +87,74 @@ async def test_burst_of_sockets_is_passed_to_the_worker_process_that_owns_their_
         for _ in range(count):  # blocking, so that all requests wait before the first is accepted
             stack.enter_context(socket.create_connection(workers.gateways[0].address)).sendall(request("/v1?room=far"))
         await wait_until(lambda: workers.upgrades == [0, count])
+
+
+def continue_handshakes(clients: list[ssl.SSLSocket]) -> bool:
+    """Return whether the TLS handshakes of all non-blocking clients are complete."""
+    for client in clients:
+        with suppress(ssl.SSLWantReadError):
+            client.do_handshake()
+    return all(client.version() for client in clients)
+
+
+@pytest.mark.parametrize("has_tls", [False, True], ids=["plain", "TLS"])
+@pytest.mark.parametrize("room", ["far", "near"])
+async def test_accepting_worker_runs_python_for_each_socket_only_if_the_socket_stays(
+    room: str, has_tls: bool, tmp_path: Path
+) -> None:
+    count, calls = MAX_CLIENTS_PER_TURN + 10, Counter[str]()
+
+    def record_call(frame: FrameType, event: str, _: object) -> None:
+        if event == "call" and frame.f_globals.get("__name__", "").startswith("palaver."):
+            calls[frame.f_code.co_qualname] += 1
+
+    settings = certificate(tmp_path, trustme.CA()) if has_tls else {}
+    async with two_workers(workers=2, **settings) as workers, AsyncExitStack() as stack:
+        workers.handoffs[1].stop()  # so that only the first worker runs, without timers
+        for gateway in workers.gateways:
+            gateway.table.stop()
+        address, counters = workers.gateways[0].address, workers.gateways[0].counters
+        clients: list[Any] = [stack.enter_context(socket.create_connection(address)) for _ in range(count)]
+        stack.callback(sys.setprofile, sys.getprofile())
+        sys.setprofile(record_call)
+        if has_tls:
+            wrap = partial(trusting_anybody().wrap_socket, do_handshake_on_connect=False)
+            clients = [stack.enter_context(wrap(client)) for client in clients]
+            for client in clients:
+                client.setblocking(False)
+            await wait_until(lambda: continue_handshakes(clients))
+        for client in clients:
+            client.sendall(request(f"/v1?room={room}"))
+        await wait_until(lambda: counters.sockets_steered + counters.connections_total == count)
+        sys.setprofile(None)
+        assert (counters.half_open, counters.tls_handshakes["full"]) == (0, count * has_tls)
+    constructors = [name for name in calls if name.endswith(("__init__", "__new__"))]
+    per_socket = [name for name, number in calls.items() if number >= count]
+    assert bool(constructors) == bool(per_socket) == (room == "near"), calls
+
+
+@pytest.mark.parametrize(("proxies", "admitted"), [("127.0.0.0/8", 3), ("127.0.0.2", 1), ("::/0", 1)])
+async def test_worker_limits_silent_sockets_per_address_unless_they_come_from_a_proxy(
+    proxies: str, admitted: int
+) -> None:
+    async with two_workers() as workers, AsyncExitStack() as stack:
+        first = workers.gateways[0]
+        first.prepare(
+            msgspec.structs.replace(first.settings, max_half_open_per_address=1, trusted_proxies=(proxies,))
+        )()
+        for _ in range(3):
+            stack.enter_context(socket.create_connection(first.address))
+        await wait_until(lambda: (first.counters.half_open, first.counters.refused[0]) == (admitted, 3 - admitted))
+
+
+async def test_tls_clients_that_have_given_up_in_the_backlog_get_no_handshake(tmp_path: Path) -> None:
+    async with two_workers(workers=2, **certificate(tmp_path, trustme.CA())) as workers:
+        first = workers.gateways[0]
+        for _ in range(5 * FIRST_ACCEPTS_PER_TURN):
+            with socket.create_connection(first.address) as client:
+                client.sendall(b"\x16\x03\x01")
+        async with RawWebSocket.open(first, request("/v1?room=far"), ssl=trusting_anybody()):
+            assert (first.counters.refused[0], first.counters.half_open) == (FIRST_ACCEPTS_PER_TURN, 0)
 
 
 async def test_socket_counts_as_a_pending_handshake_until_it_is_passed_to_the_worker_that_owns_its_room() -> None:

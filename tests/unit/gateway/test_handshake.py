@@ -15,10 +15,9 @@ from palaver.gateway.handshake import (
     answer_request,
     answer_request_slow_path,
     cannot_be_http,
-    room_hint,
 )
 from palaver.gateway.policy import HandshakePolicy
-from palaver.native import upgrade_request
+from palaver.native import room_hint, upgrade_request
 from unit.gateway.raw_websocket import KEY, request
 
 POLICY = HandshakePolicy("/v1", ["https://app.example"], ["10.0.0.0/8"])
@@ -284,6 +283,8 @@ def test_websocket_request_for_the_root_instead_of_the_gateway_path_gets_404(wit
         (b"GET /v1?room=a HTTP/1.1", "a"),
         (b"GET /v1?token=t&room=a%26b+%C3%A9&x=1 HTTP/1.1", "a&b é"),
         (b"GET /v1?room=%ff HTTP/1.1", "\ufffd"),
+        (b"GET /v1?room=%zz%4 HTTP/1.1", "%zz%4"),
+        (b"GET /v1?a=b HTTP/1.1&room=a ", None),
         (b"GET /v1?room=incomple", None),
         (b"GET /v1?room= HTTP/1.1", None),
         (b"GET /v1?classroom=a HTTP/1.1", None),

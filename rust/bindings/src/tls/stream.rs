@@ -2,23 +2,17 @@
 
 use std::fs::File;
 use std::os::fd::{BorrowedFd, RawFd};
-use std::{io, mem, ptr};
+use std::{mem, ptr};
 
-use palaver_platform::send_flags;
 use pyo3::buffer::PyBuffer;
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyTuple};
 use pyo3::{PyTraverseError, PyVisit, intern};
-use rustix::io::Errno;
-use rustix::net::{RecvFlags, SendFlags, recv, send};
 
 use crate::error::CoreError;
 use crate::signaling::client_frames::bytes_of;
 use crate::tls::session::{Config, Session};
-
-/// Size of one read from a socket without a transport, in bytes. A ClientHello or a request mostly has less than 2 KiB.
-const HANDSHAKE_READ_BYTES: usize = 16 << 10;
 
 /// State of a stream that moves to another process: the session, the unread plaintext, and the unsent ciphertext.
 type ExportedStream<'py> = (Bound<'py, PyBytes>, Bound<'py, PyBytes>, Bound<'py, PyBytes>);
@@ -39,6 +33,16 @@ impl TlsServerConfig {
         Config::new(chain, key, is_movable, memory).map(Self).map_err(|error| CoreError::new_err(error.to_string()))
     }
 }
+
+impl TlsServerConfig {
+    pub(crate) fn new_session(&self) -> PyResult<Session> {
+        Session::new(&self.0).map_err(|error| CoreError::new_err(error.to_string()))
+    }
+}
+
+/// Session, unread plaintext and unsent ciphertext of a socket that leaves a `HandshakePool`, until a [`TlsStream`] takes them.
+#[pyclass(module = "palaver.core")]
+pub(crate) struct TlsHandshake(pub(crate) Option<(Session, Vec<u8>, Vec<u8>)>);
 
 /// Base class for the TLS layer of one socket. Decrypts what a plain transport reads, and passes the plaintext to another protocol.
 #[pyclass(subclass, module = "palaver.core")]
@@ -134,18 +138,21 @@ impl TlsStream {
     #[new]
     #[pyo3(signature = (config, buffer, /, *_arguments))]
     fn new(config: &Bound<'_, PyAny>, buffer: Py<PyAny>, _arguments: &Bound<'_, PyTuple>) -> PyResult<Self> {
-        let (session, unread) = if let Ok(config) = config.cast::<TlsServerConfig>() {
-            (Session::new(&config.get().0).map_err(|error| CoreError::new_err(error.to_string()))?, Vec::new())
+        let parts = if let Ok(handshake) = config.cast::<TlsHandshake>() {
+            handshake.borrow_mut().0.take()
+        } else if let Ok(config) = config.cast::<TlsServerConfig>() {
+            Some((config.get().new_session()?, Vec::new(), Vec::new()))
         } else {
             let (state, unread, unsent): ExportedStream<'_> = config.extract()?;
             let session = Session::import(state.as_bytes(), unsent.as_bytes());
-            (session.ok_or_else(|| CoreError::new_err("the TLS state cannot be imported"))?, unread.as_bytes().to_vec())
+            session.map(|session| (session, unread.as_bytes().to_vec(), Vec::new()))
         };
+        let (session, unread, unsent) = parts.ok_or_else(|| CoreError::new_err("the TLS state cannot be imported"))?;
         Ok(Self {
             session: Some(session),
             buffer,
             unread,
-            unsent: Vec::new(),
+            unsent,
             protocol: None,
             direct_descriptor: -1,
             is_paused: false,
@@ -173,31 +180,6 @@ impl TlsStream {
             Ok(()) => Self::deliver(slf),
             Err(reason) => slf.call_method1(intern!(py, "_fail"), (reason,)).map(drop),
         }
-    }
-
-    #[pyo3(name = "_negotiate", signature = (descriptor, /))]
-    fn negotiate<'py>(&mut self, py: Python<'py>, descriptor: RawFd) -> PyResult<Option<Bound<'py, PyBytes>>> {
-        let (Some(session), 0..) = (&mut self.session, descriptor) else {
-            return Err(io::Error::from(Errno::BADF).into());
-        };
-        // SAFETY: the descriptor is only used during this call. If it is not open, the calls fail with EBADF.
-        let socket = unsafe { BorrowedFd::borrow_raw(descriptor) };
-        let mut received = [mem::MaybeUninit::uninit(); HANDSHAKE_READ_BYTES];
-        let result = match recv(socket, &mut received, RecvFlags::DONTWAIT) {
-            Ok((_, 0)) => return Err(io::Error::from(Errno::CONNRESET).into()),
-            Ok(((received, _), _)) => session.decrypt(received, &mut self.unread),
-            Err(Errno::AGAIN | Errno::INTR) => return Ok(None),
-            Err(error) => return Err(io::Error::from(error).into()),
-        };
-        // If the request has arrived already, the session tickets wait for the response.
-        if session.has_output() && (self.unread.is_empty() || result.is_err()) {
-            session.take_output(&mut self.unsent);
-            let sent = send(socket, &self.unsent, send_flags() | SendFlags::DONTWAIT).unwrap_or(0);
-            self.unsent = self.unsent.split_off(sent);
-        }
-        result.map_err(CoreError::new_err)?;
-        let is_finished = self.has_unread() || !self.unsent.is_empty();
-        Ok(is_finished.then(|| PyBytes::new(py, &self.unread)))
     }
 
     #[pyo3(name = "_export", signature = (transfer, /))]
