@@ -8,6 +8,7 @@ A UDP socket that returns every packet takes the place of the media engine, whic
 
 from __future__ import annotations
 
+import asyncio
 import base64
 import hashlib
 import hmac
@@ -34,7 +35,7 @@ from benches.common.ratio import Ratio
 from benches.common.server import SERVER_CORE, Server
 from harness.networks.ports import free_port
 from harness.suite.waiting import TIMEOUT_SECONDS
-from palaver.native import TlsServerConfig, TlsStream, TurnServer
+from palaver.native import SocketPoller, SocketStream, TlsServerConfig, TurnServer
 
 SECRET: Final = "secret of the TURN benchmark"
 HEAD: Final = ("CPU per packet", "Palaver", "coturn", "ratio")
@@ -69,34 +70,40 @@ class Relay(NamedTuple):
     cpu_seconds: Callable[[], float]
 
 
-class Handover(TlsStream):
-    """Blocking TLS layer that reads a connection's first plaintext, as the gateway does before it hands the connection over."""
+class Handover(asyncio.BufferedProtocol):
+    """Protocol that reads a connection's first plaintext, and then hands the connection over, as the gateway does."""
 
-    def __init__(self, config: TlsServerConfig, buffer: memoryview, connection: socket.socket) -> None:
-        self._connection = connection
-        self._is_paused = True  # the server takes the unread plaintext
-        while not self._has_unread:
-            if not (size := connection.recv_into(buffer)):
-                raise ConnectionError("the client has left during the handshake")
-            self.buffer_updated(size)
+    def __init__(self, server: TurnServer, address: tuple[str, int]) -> None:
+        self._server, self._address = server, address
+        self._buffer = bytearray(BUFFER_BYTES)
+        self._ended = asyncio.Event()
 
-    def send_pending(self) -> None:
-        self._connection.sendall(self._encrypt(b""))
+    async def run(self, connection: socket.socket, config: TlsServerConfig) -> None:
+        self._stream = SocketStream(SocketPoller(asyncio.get_running_loop()), connection.detach(), config)
+        self._stream.start(self)
+        await self._ended.wait()
+
+    def get_buffer(self, sizehint: int) -> bytearray:
+        return self._buffer
+
+    def buffer_updated(self, nbytes: int) -> None:
+        self._server.accept(self._stream.descriptor, self._address, bytes(self._buffer[:nbytes]), self._stream)
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._ended.set()
 
 
 @contextmanager
 def palaver_relay(certificate: Certificate, engine: tuple[str, int]) -> Iterator[Relay]:
     """Run the TURN thread of a node in this process, on the servers' core."""
     pem, cores = certificate.file.read_bytes(), os.sched_getaffinity(0)
-    config, buffer = TlsServerConfig(pem, pem), memoryview(bytearray(BUFFER_BYTES))
+    config = TlsServerConfig(pem, pem)
 
     def hand_over() -> None:
         with suppress(OSError):  # the listener has ended
             while True:
                 connection, address = listener.accept()
-                with connection:
-                    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, True)
-                    server.accept(connection.fileno(), address, b"", Handover(config, buffer, connection))
+                asyncio.run(Handover(server, address).run(connection, config))
 
     with socket.socket(type=socket.SOCK_DGRAM) as udp, socket.create_server((HOST, 0)) as listener:
         udp.bind((HOST, 0))

@@ -10,7 +10,7 @@ import os
 import socket
 import stat
 from array import array
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from contextlib import suppress
 from typing import Final, Protocol, TypeVar
 from weakref import WeakKeyDictionary
@@ -24,6 +24,8 @@ File = TypeVar("File", bound=int | HasDescriptor)
 
 parent_only_ports: Final[WeakKeyDictionary[object, tuple[Collection[str], int]]] = WeakKeyDictionary()
 """IP addresses and port at which native code has UDP and TCP sockets, by their owner, which removes its entry when it closes."""
+parent_only_sets: Final[WeakKeyDictionary[object, Callable[[], Collection[int]]]] = WeakKeyDictionary()
+"""Functions that return the descriptors of open native sockets, by their owner, which removes its entry when it closes."""
 _inodes: Final = array("q")
 """Hash of device and inode by descriptor, or 0. The entry of a closed descriptor stays, so an object would pin its memory arena.
 
@@ -65,10 +67,11 @@ def _is_at_parent_only_port(descriptor: int) -> bool:
 
 
 def _release_in_child() -> None:
-    if not (_inodes or parent_only_ports):
+    if not (_inodes or parent_only_ports or parent_only_sets):
         return
     listed = {descriptor: inode for descriptor, inode in enumerate(_inodes) if inode}
-    descriptors = set(listed)
+    native = {descriptor for list_descriptors in parent_only_sets.values() for descriptor in list_descriptors()}
+    descriptors = native.union(listed)
     if parent_only_ports:
         with suppress(OSError):
             descriptors.update(map(int, os.listdir("/dev/fd")))
@@ -78,11 +81,12 @@ def _release_in_child() -> None:
                 status = os.fstat(descriptor)
                 if _is_on_disk(status) and os.get_blocking(descriptor):
                     continue
-                is_listed = listed.get(descriptor) == hash((status.st_dev, status.st_ino))
+                is_listed = descriptor in native or listed.get(descriptor) == hash((status.st_dev, status.st_ino))
                 if is_listed or (stat.S_ISSOCK(status.st_mode) and _is_at_parent_only_port(descriptor)):
                     os.dup2(null.fileno(), descriptor, inheritable=False)
     del _inodes[:]
     parent_only_ports.clear()
+    parent_only_sets.clear()
 
 
 os.register_at_fork(after_in_child=_release_in_child)

@@ -37,6 +37,7 @@ copies
     Merged, Opened, State, and all events and exceptions. The other classes raise TypeError with the reason.
 """
 
+from asyncio import AbstractEventLoop, BaseProtocol, BufferedProtocol
 from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from ipaddress import IPv4Address, IPv6Address
@@ -1335,10 +1336,11 @@ __all__ += [
     "RelayReplicationQueue",
     "RequestTracker",
     "RoomEventListener",
+    "SocketPoller",
     "SocketReader",
+    "SocketStream",
     "TlsHandshake",
     "TlsServerConfig",
-    "TlsStream",
     "TurnServer",
     "broadcast_event",
     "first_bad_sdp_line",
@@ -1837,7 +1839,7 @@ class TlsServerConfig:
 
 @final
 class TlsHandshake:
-    """TLS state of a socket that has left a HandshakePool. One TlsStream can continue from the state."""
+    """TLS state of a socket that has left a HandshakePool. One SocketStream can continue from the state."""
 
 @final
 class HalfOpenCounts:
@@ -1901,65 +1903,72 @@ class HandshakePool:
 def room_hint(start: bytes, path: str) -> str | None:
     """Return the value of ``?room=`` in the first bytes of a request for ``path``, or None. The value is not authenticated."""
 
+@final
+class SocketPoller:
+    """Poll of SocketStreams, which is a reader of the event loop as long as it has any."""
+
+    def __new__(cls, event_loop: AbstractEventLoop, /) -> Self: ...
+    def descriptors(self) -> list[int]:
+        """Return the descriptors of all started streams."""
+
 @disjoint_base
-class TlsStream:
-    """Base class for the TLS layer of one socket. Decrypts what a plain transport reads into ``buffer``, for ``_protocol``.
+class SocketStream:
+    """Base class for the asyncio transport of a client's socket. Methods without a description are those of any transport.
 
-    The subclass must write all ciphertext that a method returns, in order, and must have these methods:
-
-    - ``send_pending()`` writes the result of ``_encrypt(b"")``.
-    - ``_fail(reason)`` gets a fatal error, by OpenSSL's name if there is one. The reason is empty if the peer has only left.
-    - ``_close_notify_received()`` is called after the last plaintext of the peer was delivered.
+    The subclass must have ``_protocol_failed(error)``, which gets an exception of the protocol after the stream was aborted.
+    If TLS fails, ``connection_lost`` gets a CoreError with the reason, by OpenSSL's name if there is one.
     """
 
     def __new__(
         cls,
-        config: TlsServerConfig | TlsHandshake | tuple[bytes, bytes, bytes],
-        buffer: memoryview,
+        poller: SocketPoller,
+        descriptor: int,
+        tls: TlsServerConfig | TlsHandshake | tuple[bytes, bytes, bytes] | None,
         /,
         *_arguments: Any,
     ) -> Self:
-        """Begin a handshake, or continue from a HandshakePool or the state that ``_export`` has passed on. Raise CoreError."""
-    _protocol: Any
-    """asyncio.BufferedProtocol that gets the plaintext, or None."""
-    _direct_descriptor: int
-    """File descriptor to which an Outbox may write ciphertext. Must be negative while the plain transport buffers data."""
-    _is_paused: bool
-    """Whether plaintext is kept until ``_deliver``. The subclass must stop reading from the socket meanwhile."""
-    _is_closing: bool
-    """Whether plaintext is discarded, and no Outbox writes to the socket. Must be set before the socket is closed."""
+        """Take over a descriptor, and begin or continue TLS. Close the descriptor and raise OSError or CoreError on a failure."""
 
-    def get_buffer(self, sizehint: int, /) -> memoryview: ...
-    def buffer_updated(self, nbytes: int, /) -> None: ...
+    def start(self, protocol: BufferedProtocol, /) -> None:
+        """Call ``connection_made``, and pass on the plaintext that came with the TLS state. Must be called in the same turn."""
+
+    @property
+    def descriptor(self) -> int:
+        """Descriptor of the socket, or -1 after ``connection_lost``."""
+
+    @property
+    def is_handshaking(self) -> bool: ...
     @property
     def session_reused(self) -> bool | None:
-        """Whether the handshake has resumed an earlier session. None if the stream has come from another process, or has left."""
+        """Whether the handshake has resumed an earlier session. None without TLS, and if the stream has moved."""
 
     @property
-    def _is_handshaking(self) -> bool: ...
-    @property
-    def _has_unread(self) -> bool:
-        """Whether plaintext or the peer's close_notify waits for ``_deliver``."""
+    def _has_sent_eof(self) -> bool: ...
+    def get_protocol(self) -> BaseProtocol | None: ...
+    def set_protocol(self, protocol: BufferedProtocol, /) -> None: ...
+    def pause_reading(self) -> None: ...
+    def resume_reading(self) -> None: ...
+    def get_write_buffer_size(self) -> int: ...
+    def is_closing(self) -> bool: ...
+    def abort(self) -> None: ...
+    def _write(self, data: bytes, /) -> None: ...
+    def send_pending(self) -> None:
+        """Write handshake messages, alerts, and the ciphertext that the direct write of an Outbox has left over."""
 
-    @property
-    def _has_unsent(self) -> bool:
-        """Whether ciphertext waits for ``_encrypt``."""
+    def write_eof(self, data: bytes | None = None, /) -> None:
+        """Send ``data`` and close_notify, and close the sending direction. Incoming data still reach the protocol."""
 
-    def _export(self, transfer: Callable[[tuple[bytes, bytes, bytes]], bool], /) -> bool:
-        """Call ``transfer`` with the secret state, the waiting plaintext and the unsent ciphertext, and return its result.
+    def move(self, transfer: Callable[[tuple[bytes, bytes, bytes]], bool], /) -> bool:
+        """Call ``transfer`` with the secret TLS state, the waiting plaintext and the unsent ciphertext, and return its result.
 
-        After True or an exception, the stream neither reads nor writes. Return False without the call if the stream is not
-        movable.
+        True or an exception aborts the stream. Return False without the call if the session cannot move, as with TLS 1.2.
         """
 
-    def _deliver(self) -> None:
-        """Pass the waiting plaintext to the protocol, until that pauses the stream."""
+    def _linger(self) -> None:
+        """Call ``write_eof``, and discard incoming data until the peer closes."""
 
-    def _encrypt(self, plaintext: bytes, /) -> bytes:
-        """Return all ciphertext that waits to be sent, followed by the records for ``plaintext``."""
-
-    def _close_notify(self) -> bytes:
-        """Return all ciphertext that waits to be sent, followed by the alert close_notify."""
+    def _shut_down(self) -> None:
+        """Send the buffered data and close_notify, and close the socket without waiting for the peer."""
 
 @type_check_only
 class TurnStats(TypedDict):
@@ -2054,7 +2063,7 @@ class TurnServer:
         descriptor: int,
         address: tuple[str, int],
         received: bytes,
-        tls: TlsStream | None = None,
+        tls: SocketStream | None = None,
         *,
         is_proxy: bool = False,
     ) -> None:
@@ -2295,7 +2304,7 @@ class Outbox:
     descriptor: int
     """File descriptor of the client's socket for native writes; negative (the default) if only the asyncio transport may write.
     Must stay open while ``is_clear`` is True."""
-    tls: TlsStream | None
+    tls: SocketStream | None
     """TLS layer of the client's socket. If set, native writes are encrypted, and use its descriptor instead of ``descriptor``."""
     is_clear: bool
     """Whether frames may be queued and written straight to the socket (the default). Must be False while the socket closes or its

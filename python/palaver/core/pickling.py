@@ -57,7 +57,7 @@ for _class in REASONS:
 
 # The package palaver-core omits the rest of this file.
 _NODE_REASONS: Final[dict[type, str]] = {
-    **dict.fromkeys((_native.EncryptedLinkPipe, _native.TlsServerConfig, _native.TlsStream), REASONS[_native.PairwiseLinks]),
+    **dict.fromkeys((_native.EncryptedLinkPipe, _native.TlsServerConfig, _native.TlsHandshake), REASONS[_native.PairwiseLinks]),
     **dict.fromkeys((_native.LoadRun, _native.RaftReplica, _native.TurnServer), REASONS[_native.ClusterDriver]),
     **dict.fromkeys(
         (
@@ -66,6 +66,7 @@ _NODE_REASONS: Final[dict[type, str]] = {
             _native.Histogram, _native.OfferAnswer, _native.Outbox, _native.Outboxes, _native.RateLimit,
             _native.RelayReplicationQueue, _native.RequestTracker, _native.RoomEventListener,
             _native.InputCounters, _native.ProcessStallDetector, _native.SocketReader,
+            _native.HalfOpenCounts, _native.HandshakePool, _native.SocketPoller, _native.SocketStream,
         ),
         "it belongs to the message path of a running node",
     ),

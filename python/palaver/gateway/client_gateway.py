@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import socket
 import ssl
 import time
@@ -15,6 +16,7 @@ from msgspec.structs import replace
 
 from palaver.core import CoreError
 from palaver.errors import StartError
+from palaver.forks import parent_only_sets
 from palaver.gateway.connection import WebSocketConnection, encode_dict
 from palaver.gateway.connection_table import ConnectionTable, RefusalReporter, Socket, log
 from palaver.gateway.counters import GatewayCounters
@@ -25,10 +27,11 @@ from palaver.gateway.message_handler import Message, MessageHandler, batch_recei
 from palaver.gateway.policy import HandshakePolicy, normal_address
 from palaver.gateway.refusal import HttpRefusal
 from palaver.gateway.socket_intake import SocketIntake
+from palaver.gateway.socket_transport import new_transport
 from palaver.gateway.tls import GatewayTls, TlsState
 from palaver.gateway.upgrade import PendingUpgrade, Steering, capacity_refusal
-from palaver.native import TlsHandshake
-from palaver.net.acceptor import AcceptBatch, Acceptor, open_transport
+from palaver.native import SocketPoller, TlsHandshake
+from palaver.net.acceptor import AcceptBatch, Acceptor
 from palaver.net.listening import Address, explain_bind_error, open_listener
 from palaver.net.platform import has_peer_closed
 from palaver.protocol.close_codes import CloseCode
@@ -78,9 +81,6 @@ class AdoptedSocketProtocol(asyncio.BufferedProtocol):
     def __init__(self, table: ConnectionTable, on_open: Callable[[asyncio.Transport], None]) -> None:
         self._table = table
         self._on_open = on_open
-
-    def opening_failed(self, error: BaseException) -> None:
-        log.debug("a socket handed over by another process could not be opened: %s", error)
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._on_open(cast(asyncio.Transport, transport))
@@ -253,6 +253,7 @@ class ClientGateway:
         self.table.start()
         failing_port = port
         try:
+            self.table.poller = SocketPoller(self.table.loop)
             self.intake.start(self._policy)
             if own_port is not None:
                 failing_port = own_port
@@ -266,7 +267,9 @@ class ClientGateway:
         except OSError as error:
             self.intake.stop()
             self.table.stop()
+            self.table.poller = None
             raise StartError(explain_bind_error("gateway", host, failing_port, error)) from error
+        parent_only_sets[self] = self.table.poller.descriptors
 
     @contextmanager
     def holding_clients(self) -> Iterator[None]:
@@ -396,6 +399,8 @@ class ClientGateway:
             table.abort_all()
             await table.wait_until_empty(table.linger_seconds)  # connection_lost follows in the next loop turn
         table.stop()
+        table.poller = None
+        parent_only_sets.pop(self, None)
         if self._accept_queue is not None:
             self._accept_queue.close()
         self._closed.set()
@@ -429,15 +434,12 @@ class ClientGateway:
             connection.adopt(descriptor, binary)
             adopted(connection)
 
-        protocol = AdoptedSocketProtocol(self.table, adopt)
-        if tls is None or self._tls is None:
-            open_transport(self.table.loop, client, protocol, protocol.opening_failed)
-            return
         try:
-            self._tls.new_layer(self.table, client, tls).open(client, protocol, protocol.opening_failed)
-        except CoreError as error:  # this process has been restarted with a core without TLS
-            client.close()
-            protocol.opening_failed(error)
+            transport = new_transport(self.table, client.detach(), address, None if tls is None else self._tls, tls)
+        except (CoreError, OSError) as error:
+            log.debug("a socket handed over by another process could not be opened: %s", error)
+        else:
+            transport.start(AdoptedSocketProtocol(self.table, adopt))
 
     def steer_by_room(self, steering: Steering, *, with_tls: bool = False) -> None:
         """Offer each new socket to `steering` whose request names a room, by `?room=` or in the token of a LiveKit client.
@@ -456,13 +458,14 @@ class ClientGateway:
         """During a drain, offer each new socket to `divert(socket, peer address)`, which returns False if the socket stays."""
         self._divert = divert
 
-    def accept_steered(self, client: socket.socket, peer: str, tls: TlsState | None = None) -> None:
-        """Answer a socket that has been steered, and do not steer it again. Without a TLS state, the socket must be unread."""
+    def accept_steered(self, client: socket.socket | int, peer: str, tls: TlsState | None = None) -> None:
+        """Take over a steered socket or its descriptor, and answer it here. Without a TLS state, the socket must be unread."""
+        descriptor = client if isinstance(client, int) else client.detach()
         if self.table.closing:
-            client.close()
+            os.close(descriptor)
         else:
             upgrade = PendingUpgrade(self.table, self._policy, self._connected, peer)
-            upgrade.open_steered(client, self._current_tls(), tls)
+            upgrade.open_steered(descriptor, self._current_tls(), tls)
 
     def client_address(self, peer: str, forwarded_for: Sequence[str]) -> str:
         """Return a client's address, given the peer address of its socket and the values of X-Forwarded-For."""
@@ -514,32 +517,29 @@ class ClientGateway:
         return self._tls is not None and has_peer_closed(client.fileno())
 
     def _accept_natively(self, listener: socket.socket, batch: AcceptBatch) -> tuple[int, bool] | None:
-        """Let the intake accept connections, unless it would have nothing to do, or Python must see their sockets unread."""
+        """Let the intake accept connections, unless Python must see their sockets unread."""
         tls = self._current_tls()
-        is_native = (
-            self.intake.find_inbox is not None if tls is None else tls.config is not None and tls.challenge is None
-        )
-        if not is_native or self.table.draining:
+        if self.table.draining or (tls is not None and (tls.config is None or tls.challenge is not None)):
             return None
         return self.intake.accept(listener, None if tls is None else tls.config, batch)
 
     def _open_kept(
-        self, client: socket.socket, peer: str, deadline: float, handshake: TlsHandshake | None, room: str | None
+        self, descriptor: int, peer: str, deadline: float, handshake: TlsHandshake | None, room: str | None
     ) -> None:
-        layer = None if self._tls is None else self._tls.new_layer(self.table, client, handshake)
         steer = None
-        if self._steering is not None and room is not None and (layer is None or self._steers_tls):
-            steer = partial(self._steering, room, client, peer)
-        PendingUpgrade(self.table, self._policy, self._connected, peer).open_kept(client, deadline, layer, steer)
+        if self._steering is not None and room is not None and (handshake is None or self._steers_tls):
+            steer = partial(self._steering, room)
+        upgrade = PendingUpgrade(self.table, self._policy, self._connected, peer)
+        upgrade.open_kept(descriptor, deadline, self._tls, handshake, steer)
 
     def _accepted(self, client: socket.socket, address: Address) -> None:
         peer = address[0]
         if not (self.table.draining and self._divert(client, peer)):
-            PendingUpgrade(self.table, self._policy, self._connected, peer).open(client, self._tls)
+            PendingUpgrade(self.table, self._policy, self._connected, peer).open(client.detach(), self._tls)
 
     def _accepted_locally(self, client: socket.socket, address: Address) -> None:
         policy = HandshakePolicy(self.settings.path, is_local=True)
-        PendingUpgrade(self.table, policy, self._connected, address[0]).open(client, None)
+        PendingUpgrade(self.table, policy, self._connected, address[0]).open(client.detach(), None)
 
     def _connected(self, connection: WebSocketConnection) -> None:
         self.table.report_start(connection)

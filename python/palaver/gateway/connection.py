@@ -29,7 +29,7 @@ from palaver.gateway.handshake_advice import LONG_TOKEN
 from palaver.gateway.inbox import Inbox
 from palaver.gateway.keepalive import KeepaliveAction, keepalive_action
 from palaver.gateway.refusal import FIRST_MESSAGE, LIMIT_EXCEEDED
-from palaver.gateway.tls import TlsTransport
+from palaver.gateway.socket_transport import SocketTransport, native_tls
 from palaver.native import FrameParser, Outbox, SocketReader
 from palaver.protocol.close_codes import CLOSING_METHOD, RESET_METHOD, CloseCode
 from palaver.protocol.codec import BINARY, JSON, MSGPACK, TEXT, data_frame
@@ -314,7 +314,7 @@ class WebSocketConnection(Outbox):
         "wheel_slot",
     )
 
-    tls: TlsTransport | None
+    tls: SocketTransport | None
 
     def __new__(cls, table: ConnectionTable | None = None, *_: object, **_named: object) -> Self:
         if table is None or not hasattr(table, "outboxes"):
@@ -421,8 +421,7 @@ class WebSocketConnection(Outbox):
         `descriptor` is the socket's file descriptor, or negative with TLS, so that no plaintext can be written to it.
         """
         self.descriptor = descriptor
-        if isinstance(self._transport, TlsTransport):
-            self.tls = self._transport
+        self.tls = native_tls(self._transport)
         table = self._table
         # With these limits, `_is_transport_blocked` tells whether the transport buffers anything. The TLS transport of asyncio
         # pauses when its buffer reaches the limit, so a limit of 0 would pause an empty one.

@@ -15,7 +15,7 @@ from palaver.gateway.keepalive import CHECKS_PER_PING
 from palaver.gateway.message_handler import Message, MessageHandler
 from palaver.gateway.page_source import PageSource
 from palaver.gateway.refusal import HttpRefusal, RefusalLog
-from palaver.native import HalfOpenCounts, Outboxes
+from palaver.native import HalfOpenCounts, Outboxes, SocketPoller
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.codec import KEEPALIVE_FRAMES
 from palaver.settings import GatewaySettings
@@ -187,6 +187,8 @@ class ConnectionTable:
         """Log of authenticated clients that exceed a size or rate limit. Unlike refusals, these raise no health issue."""
         self.sockets: set[Socket] = set()
         self.half_open: set[TimerEntry] = set()
+        self.poller: SocketPoller | None = None
+        """Poller for the transports of a gateway that serves."""
         self.on_tick: Callable[[float], None] | None = None
         """Function that gets the time at each tick, for deadlines that are not in the wheel."""
         self.door: HttpRequestHandler | None = None

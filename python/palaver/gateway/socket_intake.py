@@ -12,13 +12,13 @@ from palaver.gateway.policy import HandshakePolicy
 from palaver.gateway.tls import tls_error
 from palaver.gateway.upgrade import record_abort, record_limit
 from palaver.native import HandshakePool, TlsHandshake, TlsServerConfig
-from palaver.net.acceptor import AcceptBatch, accepted_socket
+from palaver.net.acceptor import AcceptBatch
 
 InboxFinder = Callable[[str], int | None]
 """Function that returns the descriptor of the inbox of the worker that should get a room's sockets, or None if they stay."""
 
-SocketReceiver = Callable[[socket.socket, str, float, TlsHandshake | None, str | None], None]
-"""Function (socket, peer address, deadline, TLS state, room) that takes over a socket, which still counts as half-open."""
+SocketReceiver = Callable[[int, str, float, TlsHandshake | None, str | None], None]
+"""Function (descriptor, peer address, deadline, TLS state, room) that takes over a socket, which still counts as half-open."""
 
 
 class SocketIntake:
@@ -66,7 +66,7 @@ class SocketIntake:
             self._steer(self.find_inbox)
         for descriptor, peer, deadline, handshake, room in pool.take_kept():
             try:
-                self._on_kept(accepted_socket(descriptor, peer), peer, deadline, handshake, room)
+                self._on_kept(descriptor, peer, deadline, handshake, room)
             except Exception:  # the other sockets must still be served
                 table.log_exception("a socket from %s could not be opened", peer)
         for peer, reason in pool.take_refusals():

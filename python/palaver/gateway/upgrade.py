@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import errno
+import os
 import socket
 import ssl
 from collections.abc import Callable
@@ -33,9 +34,10 @@ from palaver.gateway.handshake import (
 from palaver.gateway.page_transfer import PIECE_BYTES, PageTransfer, encode_head, limit_buffers, parse_page_request
 from palaver.gateway.policy import HandshakePolicy, normal_address
 from palaver.gateway.refusal import ONE_PROXY_ADDRESS, HttpRefusal
-from palaver.gateway.tls import GatewayTls, TlsState, TlsTransport, is_session_resumed
+from palaver.gateway.socket_transport import SocketTransport, is_session_resumed, new_transport
+from palaver.gateway.tls import GatewayTls, TlsOrigin, TlsState, tls_error
 from palaver.native import room_hint
-from palaver.net.acceptor import RESERVED_DESCRIPTORS, lowest_reserved_descriptor, open_transport
+from palaver.net.acceptor import RESERVED_DESCRIPTORS, accepted_socket, lowest_reserved_descriptor, open_transport
 
 _NO_RESPONSE: Final = 0
 _PEEK: Final = int(socket.MSG_PEEK | socket.MSG_DONTWAIT)
@@ -92,82 +94,76 @@ class PendingUpgrade(asyncio.BufferedProtocol):
         self._transfer: PageTransfer | None = None
         self.wheel_slot = -1
 
-    def open(self, client: socket.socket, tls: GatewayTls | None) -> None:
-        """Start the handshake on an accepted socket, or close the socket if too many handshakes are pending."""
-        if self._admit(client):
-            self._open(client, tls)
+    def open(self, descriptor: int, tls: GatewayTls | None, state: TlsState | None = None) -> None:
+        """Take over an accepted socket and start or continue its handshake, or close it if too many handshakes are pending."""
+        if not self._table.admit_half_open(self, self._peer, self._policy.is_proxy(self._peer)):
+            self._close_refused(descriptor, "half-open", handshake_advice.TOO_MANY_HALF_OPEN)
+        elif tls is None or state is not None:
+            self._start(descriptor, tls, state)
+        elif tls.challenge is not None:
+            self._silent_socket = accepted_socket(descriptor, self._peer)
+            self._await_hello(self._silent_socket, tls, tls.challenge, 1)
+        else:
+            self._open_tls(descriptor, tls)
+
+    def open_steered(self, descriptor: int, tls: GatewayTls | None, state: TlsState | None) -> None:
+        """Continue the handshake on a socket that another process has accepted, within the limits of this process."""
+        if descriptor >= lowest_reserved_descriptor(RESERVED_DESCRIPTORS):
+            self._close_refused(descriptor, "descriptors", handshake_advice.NO_FILE_DESCRIPTORS)
+        else:
+            self.open(descriptor, tls, state)
 
     def open_kept(
-        self,
-        client: socket.socket,
-        deadline: float,
-        layer: TlsTransport | None,
-        steer: Callable[..., bool] | None,
+        self, descriptor: int, deadline: float, tls: GatewayTls | None, state: TlsOrigin | None, steer: Steering | None
     ) -> None:
-        """Continue with a socket that the SocketIntake has admitted, unless `steer()` or `steer(TLS state)` takes the socket."""
+        """Continue with a socket that the SocketIntake has admitted, unless `steer`, which has its room bound, takes it."""
         self._table.add_half_open(self, deadline)
-        if steer is not None and self._is_steered(layer, steer):
-            self.clean_up()
-        elif layer is None:
-            self._open(client, None)
-        else:
-            self._opening = layer.open(client, self, self._opening_failed)
+        self._start(descriptor, tls, state, steer)
 
-    def open_steered(self, client: socket.socket, tls: GatewayTls | None, state: TlsState | None) -> None:
-        """Continue the handshake on a socket that another process has accepted, within the limits of this process."""
-        if client.fileno() >= lowest_reserved_descriptor(RESERVED_DESCRIPTORS):
-            self._close_refused(client, "descriptors", handshake_advice.NO_FILE_DESCRIPTORS)
-        elif tls is None or state is None:
-            self.open(client, tls)
-        elif self._admit(client):
-            try:
-                self._opening = tls.new_layer(self._table, client, state).open(client, self, self._opening_failed)
-            except CoreError as error:  # this process has been restarted with a core without TLS
-                client.close()
-                self._opening_failed(error)
+    def _start(
+        self, descriptor: int, tls: GatewayTls | None, state: TlsOrigin | None = None, steer: Steering | None = None
+    ) -> None:
+        try:
+            transport = new_transport(self._table, descriptor, self._peer, tls, state)
+        except (CoreError, OSError) as error:
+            self._opening_failed(error)
+            return
+        if steer is not None and self._is_steered(transport, steer):
+            transport.abort()
+            self.clean_up()
+        else:
+            self._descriptor = descriptor if tls is None else -1
+            transport.start(self)
+
+    def _is_steered(self, transport: SocketTransport, steer: Steering) -> bool:
+        client, is_resumed = accepted_socket(os.dup(transport.descriptor), self._peer), transport.session_reused
+        offer = partial(steer, client, self._peer)
+        if is_steered := offer() if transport.tls_context is None else transport.move(offer):
+            self._table.counters.count_handshake(is_resumed)
+        else:
+            client.close()
+        return is_steered
+
+    def _close_refused(self, descriptor: int, kind: str, advice: str) -> None:
+        record_limit(self._table, self._peer, kind, advice)
+        os.close(descriptor)
+
+    def _open_tls(self, descriptor: int, tls: GatewayTls) -> None:
+        if tls.config is not None:
+            self._start(descriptor, tls)
+        elif tls.has_certificate:
+            client = accepted_socket(descriptor, self._peer)
+            self._opening = tls.open_in_python(self._table, client, self, self._opening_failed)
+        else:  # a health issue tells the operator
+            self._table.counters.refused[_NO_RESPONSE] += 1
+            os.close(descriptor)
+            self.clean_up()
 
     def _take_silent_socket(self) -> socket.socket:
         client, self._silent_socket = self._silent_socket, None
         assert client is not None, "the socket is watched only while it is silent"
         self._table.loop.remove_reader(client.fileno())
         return client
-
-    def _is_steered(self, layer: TlsTransport | None, steer: Callable[..., bool]) -> bool:
-        if layer is None:
-            return steer()
-        is_resumed = layer.session_reused
-        if is_moved := layer.move(steer):
-            self._table.counters.count_handshake(is_resumed)
-        return is_moved
-
-    def _admit(self, client: socket.socket) -> bool:
-        """Count the socket as half-open and start its time limit. Close the socket and return False if there are too many."""
-        is_admitted = self._table.admit_half_open(self, self._peer, self._policy.is_proxy(self._peer))
-        if not is_admitted:
-            self._close_refused(client, "half-open", handshake_advice.TOO_MANY_HALF_OPEN)
-        return is_admitted
-
-    def _close_refused(self, client: socket.socket, kind: str, advice: str) -> None:
-        record_limit(self._table, self._peer, kind, advice)
-        client.close()
-
-    def _open(self, client: socket.socket, tls: GatewayTls | None) -> None:
-        if tls is None:
-            self._descriptor = client.fileno()
-            self._opening = open_transport(self._table.loop, client, self, self._opening_failed)
-        elif tls.challenge is not None:
-            self._silent_socket = client
-            self._await_hello(client, tls, tls.challenge, 1)
-        else:
-            self._open_tls(client, tls)
-
-    def _open_tls(self, client: socket.socket, tls: GatewayTls) -> None:
-        if tls.has_certificate:
-            self._opening = tls.open(self._table, client, self, self._opening_failed)
-        else:  # a health issue tells the operator
-            self._table.counters.refused[_NO_RESPONSE] += 1
-            client.close()
-            self.clean_up()
 
     def _await_hello(self, client: socket.socket, tls: GatewayTls, challenge: ssl.SSLContext, size: int) -> None:
         """Examine the socket when it has `size` unread bytes. Without a low-water mark, a partial hello would be a busy loop."""
@@ -187,7 +183,7 @@ class PendingUpgrade(asyncio.BufferedProtocol):
             self._is_answered = True  # the handshake is the answer, and data are ignored (RFC 8737 § 3)
             self._opening = open_transport(self._table.loop, client, self, self._opening_failed, ssl=challenge)
         else:
-            self._open_tls(client, tls)
+            self._open_tls(client.detach(), tls)
 
     def handle_request(self, transport: asyncio.Transport, head: bytes) -> None:
         """Answer an upgrade request whose request line and headers (`head`) were read at another HTTP port of this process."""
@@ -258,7 +254,11 @@ class PendingUpgrade(asyncio.BufferedProtocol):
             self._answer_request(bytes(self._head[:end]), bytes(self._head[end + 4 :]))
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self.clean_up()
+        transport: object = self._transport
+        if isinstance(transport, SocketTransport) and transport.is_handshaking:
+            self._opening_failed(tls_error(str(exc) if isinstance(exc, CoreError) else ""))
+        else:
+            self.clean_up()
 
     def handle_deadline(self, now: float) -> float | None:
         if self._transfer is not None and (deadline := self._transfer.next_deadline(now)) is not None:

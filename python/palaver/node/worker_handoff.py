@@ -34,7 +34,6 @@ from palaver.gateway import ClientGateway, WebSocketConnection
 from palaver.gateway.tls import TLS_STATE_FORMAT, TlsState
 from palaver.links.port import NodeIncarnation
 from palaver.links.tcp import ClusterLinks
-from palaver.net.acceptor import accepted_socket
 from palaver.net.platform import RECEIVE_CLOSE_ON_EXEC
 from palaver.node.shared_port import SharedPort
 from palaver.protocol.close_codes import CloseCode
@@ -361,7 +360,7 @@ class WorkerHandoff:
             message = _decode(memoryview(self._buffer)[:size])
             if isinstance(message, SteeredSockets):
                 for descriptor, peer, tls in zip(descriptors, message.peers, message.tls or repeat(None), strict=False):
-                    self._gateway.accept_steered(accepted_socket(descriptor, peer), peer, tls)
+                    self._gateway.accept_steered(descriptor, peer, tls)
                 for room in message.rooms:
                     self._check_crowd(room)
             elif isinstance(message, TransferredClient):

@@ -15,7 +15,7 @@ from palaver.core.errors import CoreError, StoppedError
 from palaver.errors import StartError
 from palaver.forks import parent_only
 from palaver.gateway.connection_table import ConnectionTable
-from palaver.gateway.tls import TlsTransport
+from palaver.gateway.socket_transport import native_tls
 from palaver.native import TurnServer
 from palaver.net.acceptor import open_transport
 from palaver.net.listening import explain_datagram_error, open_datagram_sockets
@@ -151,7 +151,7 @@ class LocalTurnServer:
     def accept(self, transport: asyncio.Transport, peer: str, received: bytes, is_proxy: bool) -> None:
         """Take over a connection of the gateway that has begun with a STUN message. Raises OSError."""
         address = peer, (transport.get_extra_info("peername") or ("", 0))[1]
-        tls = transport if isinstance(transport, TlsTransport) else None
+        tls = native_tls(transport)
         has_python_tls = tls is None and transport.get_extra_info("sslcontext") is not None
         try:
             if has_python_tls or transport.get_write_buffer_size():

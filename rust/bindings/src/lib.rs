@@ -96,9 +96,12 @@ mod _native {
     #[pymodule_export]
     use crate::{
         consensus::RaftReplica,
-        gateway::{half_open::HalfOpenCounts, handshake_pool::HandshakePool, room_hint::room_hint},
+        gateway::{
+            half_open::HalfOpenCounts, handshake_pool::HandshakePool, room_hint::room_hint,
+            socket_poller::SocketPoller, socket_stream::SocketStream,
+        },
         gossip::link_pipe::EncryptedLinkPipe,
-        tls::stream::{TlsHandshake, TlsServerConfig, TlsStream},
+        tls::origin::{TlsHandshake, TlsServerConfig},
         tools::{LoadRun, simulate, simulation_scenarios},
         turn::TurnServer,
     };

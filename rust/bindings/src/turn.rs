@@ -10,8 +10,8 @@ use pyo3::prelude::*;
 use pyo3::types::{IntoPyDict, PyDict, PyMapping};
 
 use crate::error::{ArgumentError, CoreError, StoppedError};
+use crate::gateway::socket_stream::SocketStream;
 use crate::tls::session::Session;
-use crate::tls::stream::TlsStream;
 
 /// Python tuple of an IP address and a port. The further items of an IPv6 socket address are ignored, as is the zone of its address.
 struct Address(SocketAddr);
@@ -145,13 +145,13 @@ impl TurnServer {
         descriptor: RawFd,
         address: Address,
         received: &[u8],
-        tls: Option<&Bound<'_, TlsStream>>,
+        tls: Option<&Bound<'_, SocketStream>>,
         is_proxy: bool,
     ) -> PyResult<()> {
         let socket = Driver::duplicate(borrow(&descriptor)?)?;
         let mut received = received.to_vec();
-        let session = tls.map(|stream| stream.borrow_mut().take_session(&mut received)).transpose()?;
-        let cipher = session.map(|session| Box::new(session) as Box<dyn Cipher>);
+        let session = tls.map(|stream| SocketStream::take_session(stream, &mut received)).transpose()?;
+        let cipher = session.map(|session| session as Box<dyn Cipher>);
         self.call(py, |driver| driver.accept(socket, cipher, address.0, is_proxy, received))
     }
 

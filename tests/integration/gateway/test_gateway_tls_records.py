@@ -20,7 +20,7 @@ from harness.services.tls import certificate, trusting_anybody
 from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.gateway import ClientGateway
 from palaver.gateway.inbox import MAX_INBOX_MESSAGES
-from palaver.gateway.tls import TlsTransport
+from palaver.gateway.socket_transport import SocketTransport
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.codec import data_frame
 from unit.gateway.raw_websocket import BINARY, CLOSE, RawWebSocket, Recorder, ask, request, serving
@@ -120,7 +120,7 @@ async def connected(
         while not head.endswith(b"\r\n\r\n"):
             head += await client.read(1)
         assert head.startswith(b"HTTP/1.1 101")
-        assert all(isinstance(each.tls, TlsTransport) for each in gateway.table.sockets)
+        assert all(isinstance(each.tls, SocketTransport) for each in gateway.table.sockets)
         yield client
 
 

@@ -81,7 +81,7 @@ async def test_participants_of_a_room_exchange_packets_over_udp_and_tls(tmp_path
         await first.exchange_with(second)
         assert b"from another room" not in heard + second.received + stranger.received
         assert node.node.gateway.counters.half_open == 0
-        assert (node.node.gateway._tls._config is None) == (library == "ssl")
+        assert (node.node.gateway._tls.config is None) == (library == "ssl")
 
 
 async def test_clients_of_every_protocol_and_the_page_get_the_server_after_the_external_ones(tmp_path):

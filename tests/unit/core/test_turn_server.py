@@ -16,6 +16,7 @@ from aioice import stun, turn
 from harness.services.tls import certificate, trusting
 from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.core import ArgumentError, StoppedError
+from palaver.gateway.socket_transport import new_transport
 from palaver.gateway.tls import GatewayTls
 from palaver.native import TurnServer
 from palaver.settings import GatewaySettings
@@ -127,7 +128,7 @@ class Lab:
     async def hand_over(self, server, listener, transport):
         connection, address = await self.loop.sock_accept(listener)
         if transport == "tls":
-            self.tls.open(self.table, connection, Handover(server), pytest.fail)
+            new_transport(self.table, connection.detach(), address[0], self.tls).start(Handover(server))
         else:
             with connection:
                 server.accept(connection.fileno(), address, b"")

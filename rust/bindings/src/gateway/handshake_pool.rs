@@ -19,8 +19,8 @@ use crate::gateway::half_open::{HalfOpenCounts, network};
 use crate::gateway::new_socket::{NewSocket, Progress};
 use crate::gateway::room_hint::room_hint;
 use crate::gateway::worker_inbox;
+use crate::tls::origin::{TlsHandshake, TlsServerConfig};
 use crate::tls::session::Session;
-use crate::tls::stream::{TlsHandshake, TlsServerConfig};
 
 /// Maximum number of sockets that one call accepts, including abandoned ones, or gets from the poll.
 const MAX_SOCKETS_PER_CALL: usize = 1024;
@@ -35,7 +35,7 @@ pub(crate) struct HandshakePool {
     path: String,
     /// Networks of the trusted proxies, with the lengths of their prefixes.
     proxies: Vec<(IpAddr, u32)>,
-    poll: Poll,
+    poll: ParentOnly<Poll>,
     events: Events,
     /// Sockets that are registered with `poll`, under their descriptors.
     waiting: BTreeMap<Token, NewSocket>,
@@ -98,7 +98,7 @@ impl HandshakePool {
 impl HandshakePool {
     #[new]
     fn new(counts: Py<HalfOpenCounts>, path: String) -> io::Result<Self> {
-        let (poll, events) = (Poll::new()?, Events::with_capacity(MAX_SOCKETS_PER_CALL));
+        let (poll, events) = (ParentOnly::open(Poll::new)?, Events::with_capacity(MAX_SOCKETS_PER_CALL));
         let (proxies, waiting, readable, ready, refusals) = Default::default();
         Ok(Self { counts, path, proxies, poll, events, waiting, readable, ready, refusals })
     }

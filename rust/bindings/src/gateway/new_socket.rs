@@ -9,10 +9,8 @@ use palaver_platform::send_flags;
 use rustix::io::Errno;
 use rustix::net::{RecvFlags, recv, send};
 
+use crate::gateway::socket_stream::READ_BYTES;
 use crate::tls::session::Session;
-
-/// Size of one read, in bytes. A ClientHello or a request mostly has less than 2 KiB.
-const READ_BYTES: usize = 16 << 10;
 
 /// Result of one read from a [`NewSocket`].
 pub(super) enum Progress {

@@ -14,8 +14,8 @@ use pyo3::intern;
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 
+use crate::gateway::socket_stream::SocketStream;
 use crate::signaling::client_frames::join;
-use crate::tls::stream::TlsStream;
 
 /// Size of the concatenated or encrypted frames at which a batch of socket writes ends, in bytes.
 const JOINED_BYTES: usize = 1 << 20;
@@ -30,7 +30,7 @@ pub(crate) struct Outbox {
     #[pyo3(get, set)]
     descriptor: RawFd,
     #[pyo3(get, set)]
-    tls: Option<Py<TlsStream>>,
+    tls: Option<Py<SocketStream>>,
     #[pyo3(get, set)]
     is_clear: bool,
     #[pyo3(get, set)]
