@@ -1657,6 +1657,12 @@ class FastPathContext:
         last list, at the rate ``large``.
         """
 
+    def open_connections(self, *, kind: type[OfferAnswer], rights: object, limit: int) -> None:
+        """Open a peer-to-peer connection of the class ``kind`` natively, at its first offer.
+
+        Both participants must be listed, have no moderator's mute, and have the object ``rights`` as their ``media_rights``. The
+        sender must have opened fewer than ``limit`` connections.
+        """
     def set_behind(self, is_behind: bool) -> None:
         """Set whether the node is so busy that heartbeats are answered even if they acknowledge events or have news."""
     def answer_heartbeats(
@@ -1712,7 +1718,7 @@ class FastPath:
     The requests sdpOffer, sdpAnswer and iceCandidate are relayed to the peer in their field ``to`` (protocol § 5).
 
     Each request is parsed, validated and rate-limited, its event appended to the room's log, and reply and event are queued.
-    The slow path handles everything else, with nothing changed before: other methods, unknown connections, receivers
+    The slow path handles everything else, with nothing changed before: other methods, restricted rights, receivers
     that are disconnected, slow, corked or use another encoding, repetitions, glare, errors, duplicate fields, unknown
     fields with values other than a word or an integer, names with characters other than printable ASCII, SDP above
     ``sdp_bytes``, and messages above 48 KiB.
@@ -1726,13 +1732,14 @@ class FastPath:
         log: EventLogTail,
         peer: str,
         meters: Sequence[list[float]],
-        find: Callable[[str, str], tuple[OfferAnswer, RoomEventListener] | None],
+        find: Callable[[str, str], tuple[OfferAnswer, RoomEventListener] | None] | None = None,
     ) -> FastPath:
         """Create the native message handler of a client that has joined a room.
 
         ``sender`` is the client's session, and ``sink`` its connection, which gets the replies. Once the session has another
         connection, Python handles all messages. ``find(transport, to)`` returns the offer/answer state with the peer ``to``, and
-        that peer's session. The result is cached until the peer connection has ended.
+        that peer's session. The result is cached until the peer connection has ended. Without ``find``, connections are
+        looked up and opened in ``sender.room``.
         """
     def pass_on(self, message: bytes, /) -> bool:
         """Relay or answer one client message natively. Return False, with nothing changed, if Python must handle the message."""

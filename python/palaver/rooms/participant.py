@@ -21,7 +21,7 @@ from palaver.protocol.types import (
 )
 from palaver.rooms.decisions import Table
 from palaver.rooms.quality_history import QualityHistory, QualitySample
-from palaver.rooms.rights import RANK, Grants, MediaRights, is_moderator
+from palaver.rooms.rights import NO_MEDIA, RANK, Grants, MediaRights, is_moderator
 from palaver.rooms.tracks import (
     Consumer,
     Producer,
@@ -257,9 +257,16 @@ class Participant(Struct, eq=False):
     """Cached result of `grants.shown_to_others()`, which every later join needs. `Room.set_grants` updates it."""
     decisions: Table | None = None
     """Decisions about the name and the attributes. They are not in the room's table, which would grow with the room."""
+    media_rights: MediaRights = NO_MEDIA
+    """Kinds of media that the participant may send and receive, derived from `role` and `grants`."""
 
     def __post_init__(self) -> None:
         self.shown_grants = self.grants.shown_to_others()
+        self.media_rights = MediaRights.of(self.grants, self.role)
+
+    def set_rights(self, role: Role, grants: Grants) -> None:
+        """Change the role and the grants. Nothing else may assign them, because the fast path relies on `media_rights`."""
+        self.role, self.grants, self.media_rights = role, grants, MediaRights.of(grants, role)
 
     @property
     def rank(self) -> int:
@@ -279,11 +286,6 @@ class Participant(Struct, eq=False):
             grants["canChat"] = True  # independent of the chat mode, whose changes would otherwise walk the audience
         grants["roomAdmin"] = self.is_moderator
         return grants
-
-    @property
-    def media_rights(self) -> MediaRights:
-        """Kinds of media that the participant may send and receive in its current role."""
-        return MediaRights.of(self.grants, self.role)
 
     @property
     def hidden(self) -> bool:

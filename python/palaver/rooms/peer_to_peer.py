@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final, Literal
 
@@ -15,7 +15,6 @@ from palaver.protocol.events import MediaMuted, MediaUnmuted, TransportAnswer, T
 from palaver.protocol.types import Candidate, Source
 from palaver.rooms.participant import Participant
 from palaver.rooms.rights import UNRESTRICTED, MediaRights
-from palaver.rooms.session import SignalingSession
 from palaver.rooms.timers import TimerQueue
 from palaver.rooms.tracks import MAX_EARLY_CANDIDATES, EarlyCandidates
 
@@ -70,25 +69,26 @@ class PeerConnection(OfferAnswer):
 
     At most one offer is open. If two offers cross (glare), the peer with the smaller id yields. The generation never
     decreases, whichever peer offers.
+
+    The fast path creates connections without running Python code, so the class has no `__init__`. The creator sets `key` and
+    `opener`. The other attributes have shared defaults, and must be replaced instead of changed in place.
     """
 
-    __slots__ = ("_timers", "early_candidates", "filtered", "key", "last_made", "opener", "reopening", "restarts")
+    __slots__ = ("__dict__", "key", "opener")
 
-    def __init__(self, opener: str, timers: TimerQueue, key: Key = ("", "", "")) -> None:
-        self.key = key
-        self.opener = opener
-        """Id of the peer that initiated the connection, and against whose limit the connection counts."""
-        self.restarts: list[float] = []
-        """Times of recent iceRestart calls, for the rate limit."""
-        self.early_candidates: dict[str, EarlyCandidates] = {}
-        """Buffered candidates by the peer id of their sender."""
-        self.filtered: FilteredSdp | None = None
-        """Original of the SDP from which the node has removed forbidden media, kept to renegotiate if permissions change."""
-        self.reopening: ReopeningPhase = ""
-        self.last_made: int | None = None
-        """Generation of the last offer that a peer made itself, whose ICE candidates stay valid while an offer that the node
-        generated is current. None if the current offer is a peer's own."""
-        self._timers = timers
+    key: Key
+    opener: str
+    """Id of the peer that initiated the connection, and against whose limit the connection counts."""
+    restarts: Sequence[float] = ()
+    """Times of recent iceRestart calls, for the rate limit."""
+    early_candidates: Mapping[str, EarlyCandidates] = {}
+    """Buffered candidates by the peer id of their sender."""
+    filtered: FilteredSdp | None = None
+    """Original of the SDP from which the node has removed forbidden media, kept to renegotiate if permissions change."""
+    reopening: ReopeningPhase = ""
+    last_made: int | None = None
+    """Generation of the last offer that a peer made itself, whose ICE candidates stay valid while an offer that the node
+    generated is current. None if the current offer is a peer's own."""
 
     def offer(self, sender: str, receiver: str, generation: int) -> Literal["new", "glare", "repeat"]:
         """Register an offer, and return whether it is "new", a "repeat", or wins a "glare" against an offer of the receiver.
@@ -131,7 +131,7 @@ class PeerConnection(OfferAnswer):
         return outcome == "new"
 
     def admit_candidates(
-        self, sender: str, generation: int, candidates: list[Candidate | str], end: bool, now: float
+        self, sender: str, generation: int, candidates: list[Candidate | str], end: bool, now: float, timers: TimerQueue
     ) -> bool:
         """Return True if candidates can be forwarded now, or False if they were buffered until their offer arrives.
 
@@ -145,7 +145,8 @@ class PeerConnection(OfferAnswer):
             raise stale_generation(self.generation)
         early = self.early_candidates.get(sender)
         if early is None:
-            early = self.early_candidates[sender] = EarlyCandidates(self._timers)
+            early = EarlyCandidates(timers)
+            self.early_candidates = {**self.early_candidates, sender: early}
             self.has_early = True
         if not early.add(generation, candidates, end, now):
             raise ProtocolError(
@@ -180,18 +181,19 @@ class PeerConnection(OfferAnswer):
 
 
 class PeerConnections(dict[Key, PeerConnection]):
-    """Peer-to-peer connections of a room, by key. Make changes only through the methods, which update the participants, too."""
+    """Peer-to-peer connections of a room, by key. Make changes only through the methods, which update the participants, too.
 
-    __slots__ = ("_changed", "_timers")
+    `rust/bindings/src/signaling/peer_routes.rs` does the work of `find` and `open` on the fast path.
+    """
 
-    def __init__(self, timers: TimerQueue) -> None:
-        super().__init__()
-        self._timers = timers
-        self._changed: list[PeerConnection] | None = None
+    __slots__ = ("changed",)
+
+    def __init__(self) -> None:
+        self.changed: list[PeerConnection] | None = None
 
     def track_changes(self, changed: list[PeerConnection] | None) -> None:
         """Append each connection that changes from now on to the list `changed`, for replication. None stops the tracking."""
-        self._changed = changed
+        self.changed = changed
         for connection in self.values():
             connection.news = changed
 
@@ -203,8 +205,8 @@ class PeerConnections(dict[Key, PeerConnection]):
         """Create a peer-to-peer connection that the participant `one` has initiated, and register it with both participants."""
         smaller, larger = sorted((one.peer, other.peer))
         key = (transport, smaller, larger)
-        connection = self[key] = PeerConnection(one.peer, self._timers, key)
-        connection.news = self._changed
+        connection = self[key] = PeerConnection()
+        connection.key, connection.opener, connection.news = key, one.peer, self.changed
         connection.mark_changed()
         one.peer_connections[key] = None
         other.peer_connections[key] = None
@@ -220,6 +222,8 @@ class PeerConnections(dict[Key, PeerConnection]):
             other = participants[key[2] if key[1] == peer else key[1]]
             del other.peer_connections[key]
             other.peer_connections_opened -= connection.opener == other.peer
+        participant.peer_connections.clear()  # a replaced agent keeps its participant
+        participant.peer_connections_opened = 0
 
 
 _UNANNOUNCED: Final[frozenset[Source]] = frozenset({"microphone", "camera"})
@@ -229,15 +233,10 @@ _UNANNOUNCED: Final[frozenset[Source]] = frozenset({"microphone", "camera"})
 class PeerNegotiation:
     """Relay of offers and answers between the peers of one room, which enforces their media permissions on the SDP."""
 
-    def __init__(self, room: Room, timers: TimerQueue) -> None:
+    def __init__(self, room: Room) -> None:
         self._room = room
-        self.connections = PeerConnections(timers)
+        self.connections = PeerConnections()
         """Peer-to-peer connections of this room. Open them only with `connect`, which decides whether SDP must be filtered."""
-
-    def find_connection(self, sender: str, transport: str, to: str) -> tuple[PeerConnection, SignalingSession] | None:
-        """Return the connection of `sender` with the peer `to`, and the session of that peer; None if either is missing."""
-        other, connection = self._room.participants.get(to), self.connections.find(transport, sender, to)
-        return None if other is None or connection is None else (connection, other.session)
 
     def connect(self, transport: str, one: Participant, other: Participant) -> PeerConnection:
         self._room.list_participant(one)

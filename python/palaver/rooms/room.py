@@ -232,7 +232,7 @@ class Room:
         self.dispatcher = EventDispatcher(log, faults, context, on_change, self.media.send_lossy)
         self.notify, self.deliver = self.dispatcher.notify, self.dispatcher.deliver
         self.participants, self.peer_of = self.dispatcher.participants, self.dispatcher.peer_of
-        self.negotiation = PeerNegotiation(room, timers)
+        self.negotiation = PeerNegotiation(room)
         """Offer/answer state of the peer-to-peer connections between participants."""
         self.messages = RoomChat(room)
         self.parts: tuple[RoomPart, ...] = ()
@@ -569,7 +569,8 @@ class Room:
         """
         if participant.role == role:
             return False
-        is_promotion, participant.role = RANK[role] > participant.rank, role
+        is_promotion = RANK[role] > participant.rank
+        participant.set_rights(role, participant.grants)
         if is_promotion and lists:
             self.list_participant(participant)  # with the new role, because the moderator gets no `peerRole`
         self.mark_changed(participant.peer)
@@ -604,7 +605,8 @@ class Room:
 
         `by` is the actor that the others are told, by default the participant.
         """
-        grants = participant.grants = participant.grants.renewed_by(grants)
+        grants = participant.grants.renewed_by(grants)
+        participant.set_rights(participant.role, grants)
         self.mark_changed(participant.peer)
         if (shown := grants.shown_to_others()) != participant.shown_grants:
             participant.shown_grants = shown

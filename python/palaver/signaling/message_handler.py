@@ -70,7 +70,8 @@ from palaver.signaling.router import FastPathFactory, SignalingRouter, query_own
 log = logging.getLogger(__name__)
 
 FAST_PATH_METHODS: Final = RELAYED | {"heartbeat"}
-"""Methods whose success in Python gives a connection the native fast path. A `sendMessage` does so before it is handled."""
+"""Methods whose success in Python gives a connection the native fast path. A `sendMessage` or an offer to a peer does so
+before it is handled, and the join of a peer-to-peer call with its reply."""
 NEWCOMERS: Final = "\0newcomers"
 """Name of the queue of the joins that arrive when the budget of a turn is spent. No room has such a name."""
 WAITING_JOINS: Final = "\0joins"
@@ -539,7 +540,7 @@ class SignalingMessageHandler:
             return None
         if self.sessions.undelivered:
             self.sessions.deliver_all()  # earlier events precede the reply
-        if connection.fast_path is None and b"sendMessage" in message:
+        if connection.fast_path is None and (b"sendMessage" in message or b"p2p" in message) and caller.session.room:
             self._enable_fast_path_early(caller)
         fast = connection.fast_path
         if fast is not None and fast.pass_on(message):
@@ -556,9 +557,18 @@ class SignalingMessageHandler:
         return self._handle_request(caller, codec, request, len(message), None)
 
     def _enable_fast_path_early(self, caller: ClientConnectionState) -> None:
-        """Give a connection the fast path for its first chat message, unless Python has yet to see a request succeed."""
+        """Give a connection the fast path before its first use, unless Python has yet to see a request succeed."""
         if self.tracer is None and not (caller.is_waiting or caller.refusals or caller.session.previous_ticket):
             self.fast_paths.enable(caller)
+
+    def _prepare_for_offers(self, join: Message) -> None:
+        """Give the fast path to a client that has joined a peer-to-peer call, whose offers follow at once.
+
+        A forwarded client gets it with its next message, which must not overtake those that are buffered after a stall.
+        """
+        caller, room = join.caller, join.caller.session.room
+        if room is not None and room.call == "p2p" and not (caller.pending or caller.is_forwarded or join.finish):
+            self._enable_fast_path_early(caller)
 
     def _handle_envelopes(self, caller: ClientConnectionState, codec: Codec, message: bytes) -> Message | None:
         """Handle a batch, or a request that could not be decoded in one pass."""
@@ -778,6 +788,7 @@ class SignalingMessageHandler:
         """Finish a request after its reply: send the events that it caused, then close the connection if requested."""
         if message.reply_precedes_events:
             self.join_seconds.observe(self.clock() - message.caller.connected_at)
+            self._prepare_for_offers(message)
         if self.sessions.undelivered:
             self.sessions.deliver_all()
         if message.close_after_reply is not None:

@@ -18,7 +18,8 @@ from palaver.protocol.codec import MSGPACK
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.table import METHODS, Method
 from palaver.protocol.types import Params, Role
-from palaver.rooms.rights import Claims
+from palaver.rooms.peer_to_peer import PeerConnection
+from palaver.rooms.rights import UNRESTRICTED, Claims
 from palaver.rooms.session import SignalingSession
 from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings
@@ -187,6 +188,9 @@ class FastPathFactory:
             large_bytes=LARGE_BYTES,
             large=self._admission.rate_of_bytes,
         )
+        self._shared.open_connections(
+            kind=PeerConnection, rights=UNRESTRICTED, limit=self._settings.limits.transports_per_peer
+        )
         self._shared.answer_heartbeats(
             rate=rate_of("heartbeat"),
             wall=self._wall,
@@ -246,8 +250,7 @@ class FastPathFactory:
         if room is None or participant is None:
             return  # the client has left meanwhile
         meters = [meter.times for meter in self._admission.meters_of(caller)]
-        find = partial(room.negotiation.find_connection, participant.peer)
-        connection.fast_path = FastPath(self._shared, session, connection, room.log, participant.peer, meters, find)
+        connection.fast_path = FastPath(self._shared, session, connection, room.log, participant.peer, meters)
 
 
 MAX_REPLY_BYTES: Final = 3 << 20

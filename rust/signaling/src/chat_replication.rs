@@ -14,9 +14,9 @@ const EVENT_START: &[u8] = b"\x95\xa7message\xc0";
 const NO_WEBHOOKS: &[u8] = b"\x80\x90";
 const EMPTY_ARRAY: u8 = 0x90;
 const ARRAY_OF_ONE: u8 = 0x91;
-const ARRAY_OF_THREE: u8 = 0x93;
-const TEXT: u8 = 0xd9;
-const BINARY: u8 = 0xc4;
+pub(crate) const ARRAY_OF_THREE: u8 = 0x93;
+pub(crate) const TEXT: u8 = 0xd9;
+pub(crate) const BINARY: u8 = 0xc4;
 
 /// Change of a replica that consists of one event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,7 +84,7 @@ impl<'a> ReplicatedEvent<'a> {
 }
 
 /// Write a string or bytes of any size. `mark` is the format byte of the variant with a size of one byte.
-fn write(encoder: &mut MessageEncoder, mark: u8, content: &[u8]) {
+pub(crate) fn write(encoder: &mut MessageEncoder, mark: u8, content: &[u8]) {
     encoder.sized_number(mark, content.len() as u64);
     encoder.bytes.extend_from_slice(content);
 }

@@ -8,7 +8,7 @@
 //! | `sdp`, `sdp_media`, `sdp_sections`, `offer_answer` | session descriptions, and the negotiation of two peers |
 //! | `jws`, `rate_limit`, `histogram` | tokens, rate limits, and request durations |
 //! | `log_tail` | the log of a room |
-//! | `node_message`, `message_kind`, `heartbeat_cache`, `relay_replication`, `chat_replication` | clients whose room is on another node, and replicas |
+//! | `node_message`, `message_kind`, `heartbeat_cache`, `relay_replication`, `chat_replication`, `connection_replication` | clients whose room is on another node, and replicas |
 //!
 //! The fast path handles messages in the usual form. Its parsers return None for everything else, valid or not, which the slow path in
 //! Python then handles. This file only re-exports.
@@ -17,6 +17,7 @@
 mod audio_level;
 mod chat_replication;
 mod client_frames;
+mod connection_replication;
 mod fast_path;
 mod fast_path_parser;
 mod frame_parser;
@@ -49,6 +50,7 @@ mod value;
 pub use audio_level::AudioLevel;
 pub use chat_replication::ReplicatedEvent;
 pub use client_frames::{ClientFrame, ProcessedFrameTotals, is_plain, process_frames};
+pub use connection_replication::ReplicatedConnection;
 pub use fast_path::{AcknowledgedPosition, FastPathOutcome, PeerNegotiationState, negotiation_key};
 pub use fast_path_parser::Encoding;
 pub use frame_parser::{BINARY, ControlFrame, FrameFailure, FrameParser, MessageLimits, TEXT};

@@ -424,7 +424,7 @@ def participant_record(participant: Participant) -> ParticipantRecord:
 
 def connection_record(connection: PeerConnection) -> PeerConnectionRecord:
     early = {sender: candidates.batches for sender, candidates in connection.early_candidates.items()}
-    return record_of(PeerConnectionRecord, connection, early_candidates=early)
+    return record_of(PeerConnectionRecord, connection, restarts=[*connection.restarts], early_candidates=early)
 
 
 def event_records(room: Room, count: int) -> list[EventRecord]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Coroutine, Mapping
+from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -267,8 +267,8 @@ class TransportHandler:
         if params.to is not None:
             other = self._target_peer(room, participant, params.to)
             connection = self._peer_connection(room, participant, other, params.transport)
-            sender, candidates = participant.peer, params.candidates
-            if connection.admit_candidates(sender, params.generation, candidates, params.end, message.now):
+            sender, candidates, timers = participant.peer, params.candidates, self.streams.sessions.timers
+            if connection.admit_candidates(sender, params.generation, candidates, params.end, message.now, timers):
                 ice = TransportIce(sender, params.transport, connection.generation, candidates, params.end)
                 other.session.send_event(ice)
             return EMPTY
@@ -304,7 +304,7 @@ class TransportHandler:
             generation = transport.next_generation
         return IceRestartResult(generation, self.streams.ice_servers(participant.identity, participant.session))
 
-    def _add_restart(self, restarts: list[float], now: float) -> list[float]:
+    def _add_restart(self, restarts: Sequence[float], now: float) -> list[float]:
         """Return the recent restarts and `now`. Raise ProtocolError rate_limited if ICE restarts too often (protocol § 5)."""
         restarts = [when for when in restarts if when > now - RESTART_WINDOW]
         wait = restarts[-1] + RESTART_PAUSE - now if restarts else 0.0

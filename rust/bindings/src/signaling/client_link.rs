@@ -1,6 +1,6 @@
 //! Fast path for client traffic between the node that holds the client's socket and the room's owner.
 
-use palaver_signaling::{FastPathOutcome, NodeMessage, ReplicatedEvent, TEXT, classify_frames};
+use palaver_signaling::{FastPathOutcome, NodeMessage, ReplicatedConnection, ReplicatedEvent, TEXT, classify_frames};
 use pyo3::PyTraverseError;
 use pyo3::buffer::PyBuffer;
 use pyo3::gc::PyVisit;
@@ -13,7 +13,7 @@ use crate::signaling::client_frames::{join, process_messages};
 use crate::signaling::fast_path::{Entry, FastPath};
 use crate::signaling::heartbeat_cache::HeartbeatReplyCache;
 use crate::signaling::outbox::{FrameSink, Outbox};
-use crate::signaling::relay_replication::{apply_event, apply_relays};
+use crate::signaling::relay_replication::{apply_connection, apply_event, apply_relays};
 use crate::signaling::request_tracker::RequestTracker;
 
 /// Fast path of a link to another node, which forwards client messages in both directions and applies relayed events to room replicas.
@@ -85,9 +85,17 @@ impl ClientTrafficLink {
             }
             Some(NodeMessage::MessageFromClient(client, message)) => self.handle_message(py, client, message),
             Some(NodeMessage::FramesToClient(client, frames)) => self.deliver_frames(py, client, frames),
-            None => ReplicatedEvent::read(message)
-                .map_or(Ok(false), |change| apply_event(&change, self.replicas.bind(py), self.member.bind(py))),
+            None => self.apply_change(py, message),
         }
+    }
+
+    /// Apply a single event or peer-to-peer connection to its replica. Return false if the message needs the slow path.
+    fn apply_change(&self, py: Python<'_>, message: &[u8]) -> PyResult<bool> {
+        let (replicas, owner) = (self.replicas.bind(py), self.member.bind(py));
+        if let Some(change) = ReplicatedEvent::read(message) {
+            return apply_event(&change, replicas, owner);
+        }
+        ReplicatedConnection::read(message).map_or(Ok(false), |change| apply_connection(&change, replicas, owner))
     }
 
     /// Process a message that the other node forwarded from its client to a room owned here. Return false if it needs the slow path.

@@ -4,9 +4,8 @@ use std::cell::Cell;
 use std::sync::atomic::AtomicU64;
 
 use palaver_signaling::{
-    AcknowledgedPosition, AudioLevel, BINARY, BucketStates, Encoding, EventPosition, FastPathOutcome, GlareRole,
-    Heartbeat, PeerNegotiationState, RelayMethod, RelayRequest, RoomMessage, TEXT, negotiation_key, process_frames,
-    read_relay,
+    AcknowledgedPosition, AudioLevel, BINARY, BucketStates, Encoding, EventPosition, FastPathOutcome, Heartbeat,
+    PeerNegotiationState, RelayMethod, RelayRequest, RoomMessage, TEXT, process_frames, read_relay,
 };
 use pyo3::buffer::PyBuffer;
 use pyo3::gc::PyVisit;
@@ -19,6 +18,7 @@ use crate::signaling::histogram::Histogram;
 use crate::signaling::log_tail::EventLogTail;
 use crate::signaling::offer_answer::OfferAnswer;
 use crate::signaling::outbox::FrameSink;
+use crate::signaling::peer_routes::{Lookup, OpeningRules, PeerRoutes, RouteName};
 use crate::signaling::rate_limit::{RateLimit, charge};
 use crate::signaling::room_event_listener::RoomEventListener;
 use crate::signaling::room_messages::{AcceptedMessage, ByteLimit, RoomMessageContext};
@@ -43,6 +43,7 @@ pub(crate) struct FastPathContext {
     /// Lists that suspend the fast path while any of them is not empty, such as the list of injected faults.
     unless: Vec<Py<PyList>>,
     limits: Option<RelayLimits>,
+    opening: Option<OpeningRules>,
     heartbeats: Option<HeartbeatContext>,
     messages: Option<RoomMessageContext>,
     levels: Option<AudioLevelContext>,
@@ -92,6 +93,7 @@ impl FastPathContext {
             seconds,
             unless,
             limits: None,
+            opening: None,
             heartbeats: None,
             messages: None,
             levels: None,
@@ -115,6 +117,11 @@ impl FastPathContext {
     ) {
         let rates = [offers, answers, candidates];
         self.limits = Some(RelayLimits { sdp_bytes, rates, large_bytes, large });
+    }
+
+    #[pyo3(signature = (*, kind, rights, limit))]
+    fn open_connections(&mut self, kind: Py<PyAny>, rights: Py<PyAny>, limit: usize) {
+        self.opening = Some(OpeningRules { kind, rights, limit });
     }
 
     #[pyo3(signature = (*, rate, wall, seconds, has_news, acknowledge = None))]
@@ -156,6 +163,10 @@ impl FastPathContext {
     fn __traverse__(&self, visit: PyVisit<'_>) -> Result<(), PyTraverseError> {
         visit.call(&self.clock)?;
         visit.call(&self.calls)?;
+        if let Some(OpeningRules { kind, rights, .. }) = &self.opening {
+            visit.call(kind)?;
+            visit.call(rights)?;
+        }
         if let Some(HeartbeatContext { wall, seconds, has_news, acknowledge, .. }) = &self.heartbeats {
             visit.call(wall)?;
             visit.call(seconds)?;
@@ -203,43 +214,6 @@ fn name_of(py: Python<'_>, method: RelayMethod) -> &Bound<'_, PyString> {
     }
 }
 
-/// Cached data for relaying a client's SDP and candidates to one other peer: their offer/answer state, and that peer's event listener.
-struct PeerRoute {
-    transport: String,
-    to: String,
-    /// Key under which the room's replica stores the offer/answer state of the two peers.
-    key: String,
-    receiver_id: Py<PyString>,
-    by: GlareRole,
-    negotiation: Py<OfferAnswer>,
-    receiver: Py<RoomEventListener>,
-}
-
-/// Cache of the peers to which a client relays SDP and candidates. On a miss, the Python function `find` looks the peer up in the room.
-struct PeerRoutes {
-    find: Py<PyAny>,
-    cached: Vec<PeerRoute>,
-}
-
-impl PeerRoutes {
-    /// Return the route to the peer `to`, or None if the two peers have no connection yet.
-    fn get(&mut self, py: Python<'_>, from: &str, transport: &str, to: &str) -> PyResult<Option<&PeerRoute>> {
-        let is_match =
-            |route: &PeerRoute| route.to == to && route.transport == transport && !route.negotiation.borrow(py).is_over;
-        if let Some(at) = self.cached.iter().position(is_match) {
-            return Ok(Some(&self.cached[at]));
-        }
-        let found: Option<(Py<OfferAnswer>, Py<RoomEventListener>)> =
-            self.find.call1(py, (transport, to))?.extract(py)?;
-        let Some((negotiation, receiver)) = found else { return Ok(None) };
-        let (by, key) = negotiation_key(transport, from, to);
-        let (transport, to, receiver_id) = (transport.to_owned(), to.to_owned(), PyString::new(py, to).unbind());
-        self.cached.retain(|route| !route.negotiation.borrow(py).is_over);
-        self.cached.push(PeerRoute { transport, to, key, receiver_id, by, negotiation, receiver });
-        Ok(self.cached.last())
-    }
-}
-
 /// Way by which a client's message has reached the fast path.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Entry {
@@ -273,6 +247,7 @@ pub(crate) struct FastPath {
 #[pymethods]
 impl FastPath {
     #[new]
+    #[pyo3(signature = (shared, sender, sink, log, peer, meters, find = None))]
     fn new(
         shared: Py<FastPathContext>,
         sender: Py<RoomEventListener>,
@@ -280,11 +255,11 @@ impl FastPath {
         log: Py<EventLogTail>,
         peer: String,
         meters: Vec<Py<PyList>>,
-        find: Py<PyAny>,
+        find: Option<Py<PyAny>>,
     ) -> PyResult<Self> {
         let is_binary = FrameSink::of(sink).binary()?;
         let encoding = if is_binary { Encoding::MessagePack } else { Encoding::Json };
-        let routes = PeerRoutes { find, cached: Vec::new() };
+        let routes = PeerRoutes::new(find);
         Ok(Self { shared, sender, sink: sink.clone().unbind(), encoding, log, peer, meters, routes })
     }
 
@@ -323,16 +298,12 @@ impl FastPath {
         visit.call(&self.sender)?;
         visit.call(&self.sink)?;
         visit.call(&self.log)?;
-        visit.call(&self.routes.find)?;
         self.meters.iter().try_for_each(|meter| visit.call(meter))?;
-        self.routes.cached.iter().try_for_each(|route| {
-            visit.call(&route.negotiation)?;
-            visit.call(&route.receiver)
-        })
+        self.routes.traverse(&visit)
     }
 
     fn __clear__(&mut self) {
-        self.routes.cached.clear();
+        self.routes.clear();
     }
 }
 
@@ -493,8 +464,16 @@ impl FastPath {
             .map_or(Ok(false), |acknowledge| acknowledge.call1(py, (sender, seen))?.is_truthy(py))
     }
 
-    /// Relay a client's offer, answer or ICE candidates to another peer, or return `SlowPath` to leave the message to Python. The checks
-    /// run in the same order as in Python: handler, router, admission, transport, room.
+    /// Return the connection of another peer, if it can take a frame in this client's encoding now.
+    fn ready_sink<'py>(&self, receiver: &Bound<'py, RoomEventListener>) -> PyResult<Option<Bound<'py, PyAny>>> {
+        let Some(connection) = receiver.borrow().open_sink(receiver.py()) else { return Ok(None) };
+        let sink = FrameSink::of(&connection);
+        let is_ready = sink.binary()? == (self.encoding == Encoding::MessagePack) && !sink.is_slow()?;
+        Ok(is_ready.then_some(connection))
+    }
+
+    /// Relay a client's offer, answer or ICE candidates to another peer, or return `SlowPath` to leave the message to Python. All checks
+    /// precede the first change.
     fn relay(
         &mut self,
         py: Python<'_>,
@@ -506,18 +485,26 @@ impl FastPath {
     ) -> PyResult<FastPathOutcome> {
         let (message, RelayRequest { to, content, .. }) = (request.bytes, relay);
         let Ok(transport) = str::from_utf8(&message[content.transport.clone()]) else { return SLOW_PATH };
-        let Some(route) = self.routes.get(py, &self.peer, transport, to)? else { return SLOW_PATH };
-
-        let Some(sink) = route.receiver.borrow(py).open_sink(py) else { return SLOW_PATH };
-        let sink = FrameSink::of(&sink);
-        if sink.binary()? != (self.encoding == Encoding::MessagePack) || sink.is_slow()? {
-            return SLOW_PATH;
-        }
+        let Some(due) = limit.get().check(py, *now, 1, *index, &self.meters)? else { return SLOW_PATH };
+        let name = RouteName { from: &self.peer, transport, to };
+        let route = match (self.routes.look_up(self.sender.bind(py), name)?, &shared.opening) {
+            (Lookup::Connected(route), _) => route,
+            // A new connection accepts any offer, so none of the later checks can fail.
+            (Lookup::Unconnected(pair), Some(rules))
+                if content.method == RelayMethod::Offer
+                    && pair.may_connect(rules)?
+                    && self.ready_sink(&pair.receiver)?.is_some() =>
+            {
+                self.routes.connect(pair, name, rules, self.log.bind(py))?
+            }
+            _ => return SLOW_PATH,
+        };
+        let route = self.routes.at(route);
+        let Some(sink) = self.ready_sink(route.receiver.bind(py))? else { return SLOW_PATH };
 
         let OfferAnswer { exchange: before, has_early, is_guarded, .. } = *route.negotiation.borrow(py);
         let state = PeerNegotiationState { progress: before, has_early, is_guarded };
         let Some(exchange) = state.after(content.method, route.by, content.generation) else { return SLOW_PATH };
-        let Some(due) = limit.get().check(py, *now, 1, *index, &self.meters)? else { return SLOW_PATH };
         request.charge(py, &due, *index, &self.meters)?;
         route.negotiation.borrow_mut(py).exchange = exchange;
         let changed = (before != exchange).then(|| (route.key.as_str(), exchange.to_bytes()));
@@ -537,7 +524,7 @@ impl FastPath {
         {
             news.bind(py).append(&route.negotiation)?;
         }
-        sink.send_frame(&frame, false)?;
+        FrameSink::of(&sink).send_frame(&frame, false)?;
 
         shared.count(py, name_of(py, content.method), &shared.seconds[content.method as usize], now)?;
         Ok(outcome)

@@ -1,7 +1,9 @@
 //! Python base class for the bounded buffer of a room's newest events.
 
 use palaver_signaling as signaling;
-use palaver_signaling::{LogEntryView, MessageStamp, OfferAnswer, ReplicatedEvent, ReplicatedRelayMessage};
+use palaver_signaling::{
+    LogEntryView, MessageStamp, OfferAnswer, ReplicatedConnection, ReplicatedEvent, ReplicatedRelayMessage,
+};
 use pyo3::IntoPyObjectExt;
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
@@ -53,6 +55,20 @@ impl EventLogTail {
         Ok(true)
     }
 
+    /// Queue a new peer-to-peer connection for the room's replica. Return false if the replica is not up to date.
+    pub(crate) fn replicate_connection(&self, py: Python<'_>, key: [&str; 3], opener: &str) -> bool {
+        let Some((room, queue)) = self.replica.as_ref().filter(|_| self.is_replicated()) else { return false };
+        let record = &ReplicatedConnection::first_record(key, opener);
+        queue.borrow_mut(py).push_message(py, ReplicatedConnection { room, key, record }.encode());
+        true
+    }
+
+    /// Return whether the room has a replica, and no change that waits for its replication.
+    fn is_replicated(&self) -> bool {
+        let is_clean = self.dirty.as_ref().is_some_and(|dirty| !dirty.is_reported);
+        is_clean && self.replica.is_some() && self.tail.replicated_seq() == Some(self.tail.seq())
+    }
+
     /// Append a chat message for all peers except its sender. `body` has the event's fields as JSON. If `takes_chat` is true, queue the
     /// message for the replica, together with the reply if the client has chosen the id. Otherwise mark the room for later replication.
     pub(crate) fn push_chat(
@@ -75,7 +91,7 @@ impl EventLogTail {
         tail.set_replicated(true);
         let event = &ReplicatedEvent::chat_record(stamp.from, body);
         let reply = has_own_id.then_some((stamp.from, stamp.id, stamp.at));
-        queue.borrow_mut(py).push_event(py, &ReplicatedEvent { room, seq: tail.seq(), old, event, reply });
+        queue.borrow_mut(py).push_message(py, ReplicatedEvent { room, seq: tail.seq(), old, event, reply }.encode());
         Ok(())
     }
 }
@@ -127,11 +143,7 @@ impl EventLogTail {
 
     #[getter]
     fn takes_chat(&self) -> bool {
-        let is_clean = self.dirty.as_ref().is_some_and(|dirty| !dirty.is_reported);
-        is_clean
-            && self.replicates_chat
-            && self.replica.is_some()
-            && self.tail.replicated_seq() == Some(self.tail.seq())
+        self.replicates_chat && self.is_replicated()
     }
 
     #[getter]
@@ -144,7 +156,7 @@ impl EventLogTail {
         self.dirty = names.map(|names| DirtyFlag { names, name, is_reported: false });
     }
 
-    fn stir(&mut self, py: Python<'_>) -> PyResult<()> {
+    pub(crate) fn stir(&mut self, py: Python<'_>) -> PyResult<()> {
         match &mut self.dirty {
             Some(dirty) if !dirty.is_reported => {
                 dirty.is_reported = true;

@@ -13,6 +13,7 @@ pub(crate) mod histogram;
 pub(crate) mod log_tail;
 pub(crate) mod offer_answer;
 pub(crate) mod outbox;
+pub(crate) mod peer_routes;
 pub(crate) mod rate_limit;
 pub(crate) mod relay_replication;
 pub(crate) mod request_tracker;

@@ -3,12 +3,12 @@
 use std::mem;
 
 use palaver_signaling as signaling;
-use palaver_signaling::{ReplicatedEvent, ReplicatedRelayMessage};
+use palaver_signaling::{ReplicatedConnection, ReplicatedEvent, ReplicatedRelayMessage};
 use pyo3::PyTraverseError;
 use pyo3::gc::PyVisit;
 use pyo3::intern;
 use pyo3::prelude::*;
-use pyo3::types::{PyBytes, PyDict, PyString};
+use pyo3::types::{PyBytes, PyDict, PyString, PyTuple};
 
 use crate::error::CoreException;
 use crate::signaling::client_link::ClientTrafficLink;
@@ -35,9 +35,8 @@ impl RelayReplicationQueue {
         pipe.borrow_mut(py).put_lazily(py, &[&self.head, relay.frame]);
     }
 
-    pub(crate) fn push_event(&mut self, py: Python<'_>, change: &ReplicatedEvent<'_>) {
+    pub(crate) fn push_message(&mut self, py: Python<'_>, message: Vec<u8>) {
         self.has_news = true;
-        let message = change.encode();
         if !self.put(py, &message) {
             self.batcher.push_message(message);
         }
@@ -91,6 +90,22 @@ pub(crate) fn apply_event(
         replica.call_method1(intern!(py, "add_reply"), reply)?;
     }
     Ok(true)
+}
+
+/// Store a peer-to-peer connection from a room's `owner` in the room's replica. Return false if `replicas` has no replica of that owner.
+pub(crate) fn apply_connection(
+    change: &ReplicatedConnection<'_>,
+    replicas: &Bound<'_, PyDict>,
+    owner: &Bound<'_, PyAny>,
+) -> PyResult<bool> {
+    let py = replicas.py();
+    let Some(replica) = replicas.get_item(change.room)? else { return Ok(false) };
+    if !replica.getattr(intern!(py, "owner"))?.eq(owner)? {
+        return Ok(false);
+    }
+    replica.getattr(intern!(py, "progress"))?.call_method1(intern!(py, "pop"), (change.key.join("\n"), py.None()))?;
+    let connections = replica.getattr(intern!(py, "peer_connections"))?;
+    connections.set_item(PyTuple::new(py, change.key)?, PyBytes::new(py, change.record)).map(|()| true)
 }
 
 /// Decode relayed events from a room's `owner`, and append each to the log of the room's replica in `replicas`.
