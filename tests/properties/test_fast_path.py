@@ -80,4 +80,4 @@ async def test_ice_candidates_relayed_on_the_fast_path_arrive_once_and_in_order(
             assert (event["candidates"], event["prev"]) == ([candidate], seen)
             seen = event["seq"]
         paths = [socket.fast_path for socket in gateway.table.sockets]
-        assert sum(isinstance(path, FastPath) for path in paths) == 1, "alice's, who relays"
+        assert sum(isinstance(path, FastPath) for path in paths) == 2

@@ -9,7 +9,7 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from harness.simulation.plane import SDP
-from harness.simulation.relay_scenario import RelayScenario, count_framed_events
+from harness.simulation.relay_scenario import OPERATOR_STEPS, RelayScenario, count_framed_events
 
 peers = st.integers(0, 2)
 receivers = st.one_of(peers, st.sampled_from(["nobody", "", 7, None]))
@@ -114,6 +114,8 @@ steps = st.one_of(
     plain,
     plain,
     burst,
+    st.tuples(st.just("open"), peers, peers, st.sampled_from("qrs")),
+    st.tuples(st.sampled_from([*OPERATOR_STEPS]), peers),
     st.tuples(st.just("request"), peers, receivers, requests, ids, st.integers(0, 3)),
     st.tuples(st.sampled_from(["lose", "resume", "slow"]), peers),
     st.tuples(st.just("wait"), st.sampled_from([0.01, 0.5, 40.0])),
@@ -125,6 +127,7 @@ AGAIN: Final = [("plain", 0, 1, "sdpOffer", 1, None, "")]
 
 
 @given(st.lists(steps, min_size=5, max_size=60), st.tuples(*[st.booleans()] * 3))
+@example([("open", 0, 1, transport) for transport in "qrs"], (False, False, False))
 @example(EARLY, (False, False, False))
 @example(AGAIN * 25 + [("wait", 0.5)] + AGAIN, (False, False, False))
 def test_signaling_relay_fast_path_and_slow_path_produce_the_same_state(
@@ -138,12 +141,22 @@ def test_signaling_relay_fast_path_and_slow_path_produce_the_same_state(
     assert long.room is None or not count_framed_events(long.room.log)
 
 
+@pytest.mark.parametrize("target", [0, 1], ids=["sender", "receiver"])
+@pytest.mark.parametrize("change", [*OPERATOR_STEPS, "slow", "lose"])
+def test_first_offer_after_a_change_of_either_peer_has_the_same_result_on_both_paths(change: str, target: int) -> None:
+    fast, slow = RelayScenario(), RelayScenario(fast=False)
+    for step in (change, target), ("open", 0, 1, "q"), ("open", 0, 1, "p"), ("lose", target), ("wait", 40.0):
+        fast.apply_step(step)
+        slow.apply_step(step)
+        assert fast.state() == slow.state()
+
+
 @pytest.mark.parametrize("binary", [False, True])
 def test_ordinary_peer_to_peer_signaling_messages_take_the_relay_fast_path(binary: bool) -> None:
     world = RelayScenario(binary=(binary,) * 3)
     params = {"transport": "p", "generation": 1, "sdp": SDP}
     assert world.room is not None
-    assert not count_framed_events(world.room.log), "a connection becomes known on the long way"
+    assert count_framed_events(world.room.log) == 3, "the first offer of each pair"
     offer = params | {"direction": "p2p", "generation": 2}
     world.clients[0].receive(world.message(world.clients[0], "sdpOffer", offer, 1, 5, 0))
     world.clients[1].receive(world.message(world.clients[1], "sdpAnswer", params | {"generation": 2}, 0, None, 2))
@@ -151,7 +164,7 @@ def test_ordinary_peer_to_peer_signaling_messages_take_the_relay_fast_path(binar
     last = world.message(world.clients[0], "iceCandidate", trickle | {"end": True}, 1, 6, 0)
     before = len(world.clients[1].raw)
     world.clients[0].receive(*[world.message(world.clients[0], "iceCandidate", trickle, 1, None, 0)] * 2, last)
-    assert count_framed_events(world.room.log) == 5
+    assert count_framed_events(world.room.log) == 8
     assert world.clients[0].replies[6]["result"] == {}
     assert world.clients[0].replies[5]["result"] == {"delivered": True}
     told = [each["event"] for each in world.clients[1].take()]

@@ -29,16 +29,20 @@ from palaver.protocol.webhooks import (
 class UndeliveredEvents:
     """Webhook events of one room that are not delivered yet. Replicated, so that they survive the loss of the room's owner."""
 
-    def __init__(self, changed: Callable[[], None]) -> None:
+    __slots__ = ("_added", "_changed", "_removed", "_room", "events", "rooms_with_deliveries")
+
+    def __init__(self, room: str, changed: Callable[[], None]) -> None:
         self.events: dict[int, bytes] = {}
         """Encoded webhook events by their sequence number within the room."""
+        self.rooms_with_deliveries: list[str] | None = None
+        """List that gets the room's id when the successor has to learn of a delivery. No client waits for that."""
+        self._room = room
         self._changed = changed
-        self._added: dict[int, None] = {}
+        self._added: dict[int, bytes] = {}
         self._removed: list[int] = []
 
     def add(self, number: int, event: bytes) -> None:
-        self.events[number] = event
-        self._added[number] = None
+        self.events[number] = self._added[number] = event
         self._changed()
 
     def remove(self, number: int) -> None:
@@ -46,15 +50,19 @@ class UndeliveredEvents:
             return
         if number in self._added:
             del self._added[number]  # not replicated yet
-        else:
+        elif self.rooms_with_deliveries is not None:
             self._removed.append(number)
-            self._changed()
+            self.rooms_with_deliveries.append(self._room)
 
-    def changes(self) -> tuple[dict[int, bytes], list[int]]:
-        """Return the webhook events added and the numbers of those removed since the previous call, for replication."""
-        added, self._added = {number: self.events[number] for number in self._added}, {}
+    def take_added(self) -> dict[int, bytes]:
+        """Return the events that were added since the previous call, for replication."""
+        added, self._added = self._added, {}
+        return added
+
+    def take_delivered(self) -> list[int]:
+        """Return the numbers of the replicated events that were removed since the previous call."""
         removed, self._removed = self._removed, []
-        return added, removed
+        return removed
 
 
 EXTERNAL_ACTOR: Final = "hidden"

@@ -74,14 +74,9 @@ class DirtyRecords(Struct):
     rules: dict[Key, None] | None = None
     """Keys of the rules that were changed or dropped."""
 
-    def take(self) -> tuple[list[str], list[PeerConnection], list[int], list[tuple[str, str, int]]]:
-        """Return the changed peers, connections and message numbers, and the new replies, since the previous call."""
-        peers, self.participants = list(self.participants), {}
-        connections = list(dict.fromkeys(self.connections))
+    def clear(self) -> None:
+        self.participants, self.messages, self.replies, self.rules = {}, {}, [], None
         self.connections.clear()  # every PeerConnection holds a reference to this list
-        messages, self.messages = list(self.messages), {}
-        replies, self.replies = self.replies, []
-        return peers, connections, messages, replies
 
 
 MAX_DEPARTED_PEERS: Final = 1000
@@ -263,7 +258,7 @@ class Room:
         """Changes since the last replication; None while the room is not replicated. See `track_changes`."""
         self.incarnation = RoomIncarnation("", id, log.epoch)
         self.throttle = RoomUpdateTokenBucket()
-        self.undelivered_events = UndeliveredEvents(log.stir)
+        self.undelivered_events = UndeliveredEvents(id, log.stir)
         self._observer = observer
 
     def find_participant(self, identity: str) -> Participant | None:
@@ -340,8 +335,9 @@ class Room:
         """Return whether a participant may only send messages to those who are exempt from a closed chat."""
         return self.chat_rules.mode == "moderators" and not participant.is_exempt_from_closed_chat
 
-    def track_changes(self, dirty_rooms: list[str] | None) -> None:
+    def track_changes(self, dirty_rooms: list[str] | None, rooms_with_deliveries: list[str] | None = None) -> None:
         """Start tracking changes for replication: each change appends the room's id to `dirty_rooms`. None stops the tracking."""
+        self.undelivered_events.rooms_with_deliveries = rooms_with_deliveries
         self.dirty_records = None if dirty_rooms is None else DirtyRecords()
         self.negotiation.connections.track_changes(
             None if self.dirty_records is None else self.dirty_records.connections
@@ -349,7 +345,7 @@ class Room:
         self.log.report(dirty_rooms, self.id)
 
     def mark_changed(self, peer: str) -> None:
-        """Mark a participant's state for replication. An empty peer id marks only the room's own properties."""
+        """Mark a participant's state for replication. An empty peer id marks the room's own properties instead."""
         if self.dirty_records is not None:
             self.dirty_records.participants[peer] = None
             self.log.stir()

@@ -301,6 +301,7 @@ class RoomMedia:
         owner = self._room.participants[producer.peer]
         shadowed = [(newer, self._viewers(newer)) for newer in self.producers.newer_duplicates(producer)]
         self.producers.remove(producer)
+        self._room.mark_changed("")
         del owner.producers[producer.id]
         owner.remember_closed(producer.id)
         self._room.mark_changed(owner.peer)

@@ -195,6 +195,9 @@ class NodeRoster:
         """Return whether a member is linked and has announced its status, which a member does only once it is settled."""
         return self._statuses.get(member, UNANNOUNCED) is not UNANNOUNCED
 
+    def has_feature(self, member: NodeIncarnation, feature: str) -> bool:
+        return feature in self._statuses.get(member, UNANNOUNCED).features
+
     def has_member_without(self, feature: str) -> bool:
         """Return whether a linked member has announced features other than this one."""
         return any(status.features and feature not in status.features for status in self._statuses.values())

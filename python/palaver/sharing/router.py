@@ -173,6 +173,7 @@ class RoomRouter:
             soon=soon,
             later=later,
             term_of=self.ownership.term,
+            has_feature=self.roster.has_feature,
             is_sibling=is_sibling,
         )
         self.remote_clients = RemoteClients(
@@ -258,7 +259,7 @@ class RoomRouter:
         self.ownership.census.tick()
         self.rooms.announce_space(is_exact=not all(node.spare_sessions for node in self.roster.eligible.values()))
         self._announce_media_load()
-        self.replica_sender.send_changes()
+        self.replica_sender.tick()
         if self._blocked_since is not None:
             self._resume_writing()
         self.bans.tick()

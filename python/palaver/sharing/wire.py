@@ -14,6 +14,7 @@ from msgspec import Struct
 from palaver.features.leases.reservations import LeaseRequest
 from palaver.links.port import MAX_MESSAGE_BYTES, Links, NodeIncarnation
 from palaver.protocol.errors import ExceededLimit
+from palaver.rooms.observer import LeaveReason
 from palaver.rooms.peer_to_peer import Key
 from palaver.sharing.voters import ClusterId, VoterList
 
@@ -31,7 +32,9 @@ CONSENSUS: Final = "consensus"
 """Feature of a node that asks a leader about leases. Members without the feature vote unanimously."""
 HELD_RULES: Final = "held-rules"
 """Feature of a node that records its planned stop, and heeds those of others (sharing/planned_stop.py)."""
-FEATURES: Final = REQUIRED_FEATURES | {CONSENSUS, HELD_RULES}
+ROOM_COUNTERS: Final = "room-counters"
+"""Feature of a successor that applies `ReplicatedCounters`."""
+FEATURES: Final = REQUIRED_FEATURES | {CONSENSUS, HELD_RULES, ROOM_COUNTERS}
 """Additions to this protocol that this release understands. A node must use one that is not required only with members that
 announce it, because earlier releases skip unknown messages silently."""
 TRANSLATED_SDP: Final = "translated-sdp"
@@ -572,6 +575,18 @@ class ReplicatedRoom(Message, frozen=True, tag="RoomCopy"):
     """Encoded registers of the changed rules, and None for a dropped key. None if the other records have all rules."""
 
 
+class ReplicatedCounters(Message, frozen=True, tag="Counters"):
+    """Fields of a room's record that change with every join and leave. Replaces `ReplicatedRoom` if the rest is unchanged."""
+
+    route = "owner", "successor"
+    room: str
+    term: int
+    now: float
+    version: int
+    webhook_seq: int
+    last_leave_reason: LeaveReason
+
+
 class ReplicatedParticipant(Message, frozen=True, tag="SeatCopy"):
     """State of one participant, sent to the node that keeps the room's replica."""
 
@@ -777,6 +792,7 @@ AnyMessage: Final = Union[tuple(Message.__subclasses__())]  # noqa: UP007 — al
 
 ReplicaUpdate = (
     ReplicatedRoom
+    | ReplicatedCounters
     | ReplicatedParticipant
     | ReplicatedMessage
     | ReplicatedPeerConnection

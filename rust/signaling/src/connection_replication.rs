@@ -1,6 +1,6 @@
 //! Replication of a new peer-to-peer connection, as `ReplicatedPeerConnection` of `palaver/sharing/wire.py`.
 //!
-//! Nodes of all releases can read that message in Python. `tests/unit/sharing/test_client_links.py` compares the codecs.
+//! Nodes of all releases can read that message in Python. `tests/unit/sharing/test_call_set_up_costs.py` compares the codecs.
 
 use crate::OfferAnswer;
 use crate::chat_replication::{ARRAY_OF_THREE, BINARY, TEXT, write};

@@ -11,10 +11,25 @@ from harness.processes.settings import node_settings
 from harness.simulation.plane import SDP, Client, Stage
 from palaver.protocol.codec import JSON, MSGPACK
 from palaver.protocol.events import Message
+from palaver.protocol.joins import JoinGrants
+from palaver.protocol.methods.media_control import MuteTarget
+from palaver.protocol.methods.room_admin import SetRole
 from palaver.rooms.room import Room
 from palaver.rooms.session import LogEntry, RoomLog
+from palaver.signaling.administration import OPERATOR, mute_as, unmute_as
 
 LIMITS: Final = {"requests_per_second": 20, "request_burst": 20, "candidates_per_second": 10, "candidate_burst": 10}
+OPERATOR_STEPS: Final = {
+    "mute": lambda admin, room, target: mute_as(room, OPERATOR, MuteTarget(peer=target.peer)),
+    "mute all": lambda admin, room, target: mute_as(room, OPERATOR, MuteTarget(all_except=[])),
+    "unmute": lambda admin, room, target: unmute_as(room, OPERATOR, MuteTarget(peer=target.peer)),
+    "demote": lambda admin, room, target: admin.set_role(room, SetRole(target.peer, "observer"), OPERATOR),
+    "promote": lambda admin, room, target: admin.set_role(room, SetRole(target.peer, "presenter"), OPERATOR),
+    "restrict": lambda admin, room, target: admin.set_grants(room, target, JoinGrants(can_subscribe=False)),
+    "clear": lambda admin, room, target: room.clear_seat(target),
+    "unlist": lambda admin, room, target: (room.clear_seat(target), room.unlist_participant(target)),
+}
+"""Changes that decide whether a participant's next connection may open on the fast path."""
 
 
 class NullTracer:
@@ -30,7 +45,9 @@ class RelayScenario:
     """A stage with three clients in one room. A tracer disables the fast path."""
 
     def __init__(self, fast: bool = True, binary: tuple[bool, ...] = (False,) * 3) -> None:
-        self.stage = Stage(node_settings(limits=LIMITS), tracer=None if fast else NullTracer())
+        self.stage = Stage(
+            node_settings(limits=LIMITS | {"transports_per_peer": 3}), tracer=None if fast else NullTracer()
+        )
         self.binary = binary
         """Whether each client uses MessagePack."""
         self.clients = [self.stage.enter(f"user{number}", binary=binary[number]) for number in range(3)]
@@ -56,7 +73,9 @@ class RelayScenario:
             self.stage.advance(rest[0])
             return
         client = self.clients[rest[0]]
-        if what == "lose":
+        if what in OPERATOR_STEPS:
+            self._moderate(what, self.peers[rest[0]])
+        elif what == "lose":
             if client.closed is None:
                 client.lose()
         elif what == "resume":
@@ -64,10 +83,15 @@ class RelayScenario:
                 self.clients[rest[0]] = again = self.stage.connect(binary=self.binary[rest[0]])
                 ticket = {"ticket": client.ticket, "lastSeq": client.seq}
                 again.request("join", room="room", resume=ticket, token=self.stage.token(f"user{rest[0]}"))
-        elif client.closed is not None:
-            return
-        elif what == "slow":
+        elif client.closed is None:
+            self._use_connection(client, what, rest)
+
+    def _use_connection(self, client: Client, what: str, rest: list[Any]) -> None:
+        if what == "slow":
             client.is_slow = not client.is_slow
+        elif what == "open":
+            offer = {"transport": rest[2], "direction": "p2p", "sdp": SDP, "generation": 1}
+            client.receive(self.message(client, "sdpOffer", offer, (rest[0] + rest[1]) % 3, 1, 0))
         elif what == "plain":
             client.receive(self.plain(client, *rest))
         elif what == "spliced":
@@ -84,6 +108,11 @@ class RelayScenario:
         else:
             to, (method, params), id, spaces = rest[1:]
             client.receive(self.message(client, method, params, to, id, spaces))
+
+    def _moderate(self, what: str, peer: str) -> None:
+        if self.room is not None and peer in self.room.participants:
+            OPERATOR_STEPS[what](self.stage.plane.administration, self.room, self.room.participants[peer])
+            self.stage.plane.sessions.deliver_all()
 
     def plain(self, client: Client, by: int, to: int, method: str, ahead: int, id: Any, candidate: Any) -> bytes:
         to = (by + to) % 3
@@ -133,8 +162,13 @@ class RelayScenario:
                 for each in (self.room.participants.values() if self.room else ())
             ],
             "links": {
-                key: repr(link) for key, link in (self.room.negotiation.connections.items() if self.room else ())
+                key: (repr(link), link.key, link.opener, link.is_guarded)
+                for key, link in (self.room.negotiation.connections.items() if self.room else ())
             },
+            "opened": [
+                (participant.peer_connections, participant.peer_connections_opened)
+                for participant in (self.room.participants.values() if self.room else ())
+            ],
             "calls": plane.router.calls,
             "seconds": {method: seconds.counts for method, seconds in handler.seconds.items()},
             "errors": handler.errors,

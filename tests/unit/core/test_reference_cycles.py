@@ -30,7 +30,7 @@ class HolderList(list[str], Holder):
 
 
 def changed_connection(holder: HolderList) -> object:
-    connection = PeerConnection("alice", None)
+    connection = PeerConnection()
     connection.news = holder
     connection.mark_changed()
     return connection

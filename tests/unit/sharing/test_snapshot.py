@@ -44,6 +44,7 @@ LEFT_BEHIND = {
         "logged_error_times": "are counted anew",
         "address": "is noted anew",
         "shown_grants": "are derived from the grants",
+        "media_rights": "are derived from the role and the grants",
         "chatted_at": "protects packets that this process holds",
         "caught_up_seq": "belongs to a batch of this process",
     },
@@ -53,7 +54,7 @@ LEFT_BEHIND = {
         "pending_generation": "is asked for again",
         "offers_in_flight": "is asked for again",
     },
-    PeerConnection: {"_timers": "are the process's"},
+    PeerConnection: {},
     Producer: {
         "peer": "is the seat's",
         "identity": "is the seat's",
@@ -76,7 +77,7 @@ RECORDS = {
 
 @pytest.mark.parametrize("kind", LEFT_BEHIND)
 def test_every_field_of_a_class_in_the_room_snapshot_is_replicated_or_explicitly_excluded(kind: type) -> None:
-    fields = set(getattr(kind, "__struct_fields__", kind.__slots__))
+    fields = set(kind.__annotations__ if kind is PeerConnection else getattr(kind, "__struct_fields__", kind.__slots__))
     kept = set(RECORDS[kind].__struct_fields__)
     assert fields - kept == set(LEFT_BEHIND[kind])
 

@@ -16,9 +16,13 @@ def trickle(sender: Client, receiver: Client) -> int:
     return sender.request("iceCandidate", transport="p2p", to=receiver.peer, generation=1, candidates=["c"])
 
 
-def test_client_gets_a_native_fast_path_after_its_first_relayed_offer_or_heartbeat(
-    alice: Client, bob: Client, carol: Client
-) -> None:
+def test_client_of_a_peer_to_peer_call_gets_a_native_fast_path_with_its_join(alice: Client) -> None:
+    assert alice.fast_path is not None
+
+
+def test_client_of_another_call_gets_a_native_fast_path_with_its_first_relayed_offer_or_heartbeat(stage: Stage) -> None:
+    stage.plane.sessions.open_room("room", "node", None, 10.0)
+    alice, bob, carol = map(stage.enter, ("alice", "bob", "carol"))
     offer(alice, bob)
     carol.call("heartbeat", t=0)
     assert [each.fast_path is not None for each in (alice, bob, carol)] == [True, False, True]

@@ -13,16 +13,16 @@ replica. Until then the previous successor gets all changes; if there is none, c
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Final
 
 from msgspec import Struct
-from msgspec.structs import replace
 
 from palaver.links.port import MAX_MESSAGE_BYTES, CallLater, CallSoon, Links, NodeIncarnation
 from palaver.native import RelayReplicationQueue
-from palaver.rooms.room import Room
+from palaver.rooms.observer import LeaveReason
+from palaver.rooms.room import DirtyRecords, Room
 from palaver.rooms.session_manager import SessionManager
 from palaver.sharing import placement, wire
 from palaver.sharing.client_links import ClientTrafficLinks
@@ -138,6 +138,10 @@ class _ReplicationState(Struct):
     """Encoded RoomRecord that was sent last, for detecting changes."""
     rules: bytes = b""
     """Encoded RulesRecord that was sent last."""
+    fingerprint: tuple[object, ...] | None = None
+    """Result of `record_fingerprint` for these records. None if the next change must encode them again."""
+    counters: tuple[int, int, LeaveReason] | None = None
+    """Values of `wire.ReplicatedCounters` that the successor has."""
     is_accepted: bool = True
     """Whether the successor accepts the replica. After a partition, it may prefer another owner's replica."""
 
@@ -193,6 +197,7 @@ class ReplicaSender:
         soon: CallSoon,
         later: CallLater,
         term_of: Callable[[str], int],
+        has_feature: Callable[[NodeIncarnation, str], bool],
         is_sibling: Callable[[NodeIncarnation], bool],
     ) -> None:
         self._links = links
@@ -202,12 +207,14 @@ class ReplicaSender:
         self._soon = soon
         self._later = later
         self._term_of = term_of
+        self._has_feature = has_feature
         self._is_sibling = is_sibling
         self.confirmations = PendingReplicationAcks(links, self._send_soon)
         self._members: frozenset[NodeIncarnation] = frozenset()
         self._candidates: placement.Candidates = {}
         self._members_by_node: dict[str, NodeIncarnation] = {}
         self._changed: list[str] = []
+        self._with_deliveries: list[str] = []
         self._states: dict[str, _ReplicationState] = {}
         self._transfers: dict[str, _Transfer] = {}
         self._is_slice_scheduled = self._is_send_scheduled = False
@@ -328,7 +335,7 @@ class ReplicaSender:
         self, room: Room, successor: NodeIncarnation, holders: frozenset[NodeIncarnation], *, may_slice: bool
     ) -> None:
         """Send no more changes to the `holders` of the room's replica, and schedule a complete replica for `successor`."""
-        room.track_changes(self._changed)
+        room.track_changes(self._changed, self._with_deliveries)
         room.log.follow(None, room.id)
         room.log.stir()
         self._states[room.id] = _ReplicationState(successor, holders - {successor})
@@ -526,6 +533,28 @@ class ReplicaSender:
         state = self._states.get(room)
         return state is not None and self._is_sibling(state.successor) and room not in self._transfers
 
+    def tick(self) -> None:
+        """Send the pending changes, and those deliveries of webhook events that no change has taken along."""
+        self.queue_changes()
+        if self._with_deliveries:
+            self._queue_deliveries()
+        self.flush()
+
+    def _queue_deliveries(self) -> None:
+        """Queue one message for each successor with the deliveries of all its rooms."""
+        batches: dict[NodeIncarnation, list[wire.ReplicaUpdate]] = {}
+        for name in dict.fromkeys(self._with_deliveries):
+            room, state = self._sessions.rooms.get(name), self._states.get(name)
+            if room is None or state is None or room.log.copied != room.log.seq:  # a replication is still to come
+                continue
+            if delivered := room.undelivered_events.take_delivered():
+                update = wire.ReplicatedEvents(name, room.log.seq, room.log.old, [], {}, delivered)
+                batches.setdefault(state.successor, []).append(update)
+        self._with_deliveries.clear()
+        for successor, updates in batches.items():
+            if successor in self._client_links:
+                self._send_lazily(successor, updates)
+
     def send_changes(self) -> bool:
         """Send the pending changes of all rooms to their successors.
 
@@ -565,7 +594,6 @@ class ReplicaSender:
 
     def _try_replicate(self, room: Room, state: _ReplicationState) -> None:
         """Replicate a room and log any internal error, so that the error affects only this replica and no clients."""
-        self._unflushed.add(state.successor)
         try:
             self._replicate(room, state)
         except Exception:
@@ -576,52 +604,28 @@ class ReplicaSender:
         if self._tracebacks.admit(self._clock()) == 0:
             log.exception("a room cannot be replicated", extra={"room": room.id})
 
-    def _replicate(self, room: Room, state: _ReplicationState, *, follows_slices: bool = False) -> None:  # noqa: PLR0912
-        log = room.log
+    def _replicate(self, room: Room, state: _ReplicationState, *, follows_slices: bool = False) -> None:
+        log, dirty = room.log, room.dirty_records
         log.settle()
-        assert room.dirty_records is not None, "changes are tracked since `begin`"
-        relays = self._relays.get(state.successor)
-        if relays is None:
-            relays = self._relays[state.successor] = RelayReplicationQueue(self._client_links[state.successor])
-        peers, connections, message_numbers, replies = room.dirty_records.take()
+        assert dirty is not None, "changes are tracked since `begin`"
         transfer = self._transfers.get(room.id)
         if transfer is not None:
-            transfer.mark_changed([*peers, *(peer for peer, _, _ in replies)])
+            transfer.mark_changed([*dirty.participants, *(peer for peer, _, _ in dirty.replies)])
             if not state.room:
+                dirty.clear()
                 return
-        retained = room.messages.retained.messages
-        is_new = log.copied is None
-        if is_new:
-            peers = [] if follows_slices else list(room.participants)
-            connections = list(room.negotiation.connections.values())
-            message_numbers = list(retained)
-        messages: list[wire.ReplicaUpdate] = []
-        if peers or is_new:
-            messages += self._room_updates(room, state, is_new, follows_slices)
-        for peer in filter(None, peers):
-            messages.append(wire.ReplicatedParticipant(room.id, peer, _encode_participant(room, peer)))
-        for connection in connections:
-            encoded = None if connection.is_over else wire.encode(replica.connection_record(connection))
-            messages.append(wire.ReplicatedPeerConnection(room.id, connection.key, encoded))
-        for number in message_numbers:
-            encoded = wire.encode(retained[number]) if number in retained else None
-            messages.append(
-                wire.ReplicatedMessage(room.id, number, encoded, room.messages.retained.seqs.get(number, 0))
-            )
-        messages += _events(room, log.copied or 0)
-        added, delivered = room.undelivered_events.changes()
-        if is_new:
-            added, delivered = room.undelivered_events.events, []
-        replies = [reply for reply in replies if reply[0] not in peers]
-        if added or delivered or replies:
-            last = messages.pop() if messages and isinstance(messages[-1], wire.ReplicatedEvents) else None
-            events = last or wire.ReplicatedEvents(room.id, log.seq, log.old, [])
-            messages.append(replace(events, undelivered_events=added, delivered=delivered, answers=replies))
-        if messages:
-            self._send_lazily(
-                state.successor, relays, wire.ReplicaBatch(messages) if len(messages) > 1 else messages[0]
-            )
-        log.follow(relays, room.id, with_chat=transfer is None)  # a transfer has to see the replies
+        if is_new := log.copied is None:
+            dirty.participants = dict.fromkeys(("",) if follows_slices else ("", *room.participants))
+            dirty.connections[:] = room.negotiation.connections.values()
+            dirty.messages = dict.fromkeys(room.messages.retained.messages)
+            dirty.rules = dict.fromkeys(room.rules.table)
+        updates = self._room_updates(room, state, dirty, follows_slices) if dirty.participants else []
+        _add_records(updates, room, dirty)
+        _add_events(updates, room, dirty)
+        dirty.clear()
+        if updates:
+            self._send_lazily(state.successor, updates)
+        log.follow(self._relays_to(state.successor), room.id, transfer is None)  # a transfer has to see chat replies
         if is_new and state.former_successors:
             for member in state.former_successors & self._members:
                 self._links.send(member, wire.encode(wire.ReplicaOutdated(room.id)))
@@ -629,29 +633,44 @@ class ReplicaSender:
             self.confirmations.wait(room.id, partial(self._drop_previous, room.id, state.former_successors))
 
     def _room_updates(
-        self, room: Room, state: _ReplicationState, is_new: bool, follows_slices: bool
-    ) -> list[wire.ReplicatedRoom]:
-        """Return a message with the room's properties and changed rules, unless nothing of them has changed."""
-        assert room.dirty_records is not None, "changes are tracked since `begin`"
-        rules, table = room.rules, room.rules.table
-        keys, room.dirty_records.rules = table if is_new else room.dirty_records.rules or {}, None
-        registers = {key: wire.encode(table[key]) if key in table else None for key in keys} if keys else {}
+        self, room: Room, state: _ReplicationState, dirty: DirtyRecords, follows_slices: bool
+    ) -> list[wire.ReplicaUpdate]:
+        """Return a message with the room's counters, or with its properties and changed rules, unless nothing has changed."""
+        counters, fingerprint = (
+            (room.version, room.incarnation.seq, room.last_leave_reason),
+            replica.record_fingerprint(room),
+        )
+        has_new_counters, state.counters = counters != state.counters, counters
+        if fingerprint is not None and fingerprint == state.fingerprint and "" not in dirty.participants:
+            if not has_new_counters:
+                return []
+            if self._has_feature(state.successor, wire.ROOM_COUNTERS):
+                return [wire.ReplicatedCounters(room.id, self._term_of(room.id), self._clock(), *counters)]
+        rules, table, is_new, state.fingerprint = room.rules, room.rules.table, room.log.copied is None, fingerprint
+        registers = {key: wire.encode(table[key]) if key in table else None for key in dirty.rules or ()}
         rest = wire.encode(replica.RulesRecord(rules.clock_base, rules.is_ordered, rules.standings, rules.returning))
         decisions = b""
         if is_new or rest != state.rules:
             decisions = state.rules = rest
         record = wire.encode(replica.room_record(room, with_standings=False))
-        if not (decisions or registers or record != state.room):
+        if not (decisions or registers or has_new_counters or record != state.room):
             return []
         state.room, term, now = record, self._term_of(room.id), self._clock()
         return [wire.ReplicatedRoom(room.id, term, now, is_new, record, follows_slices, decisions, registers)]
 
-    def _send_lazily(self, successor: NodeIncarnation, relays: RelayReplicationQueue, change: wire.Message) -> None:
+    def _relays_to(self, successor: NodeIncarnation) -> RelayReplicationQueue:
+        if (relays := self._relays.get(successor)) is None:
+            relays = self._relays[successor] = RelayReplicationQueue(self._client_links[successor])
+        return relays
+
+    def _send_lazily(self, successor: NodeIncarnation, updates: list[wire.ReplicaUpdate]) -> None:
         """Queue a change that need not wake a successor on this machine. `flush` writes it."""
+        change = wire.ReplicaBatch(updates) if len(updates) > 1 else updates[0]
         encoded = wire.encode(change)
+        self._unflushed.add(successor)
         if len(encoded) > MAX_MESSAGE_BYTES:
             wire.send(self._links, successor, change)
-        elif not relays.put(encoded):
+        elif not self._relays_to(successor).put(encoded):
             self._links.send(successor, encoded)
 
 
@@ -668,17 +687,35 @@ def _encode_participant(room: Room, peer: str) -> bytes | None:
     return None if participant is None else wire.encode(replica.participant_record(participant))
 
 
-def _events(room: Room, seq: int) -> Iterator[wire.ReplicatedEvents]:
-    """Yield a room's events after the sequence number `seq`, in replication messages of about PIECE_BYTES."""
-    log = room.log
-    last = max(seq, log.seq - len(log))
+def _add_records(updates: list[wire.ReplicaUpdate], room: Room, dirty: DirtyRecords) -> None:
+    """Append the changed participants, peer-to-peer connections and retained messages of a room."""
+    for peer in dirty.participants:
+        if peer:
+            updates.append(wire.ReplicatedParticipant(room.id, peer, _encode_participant(room, peer)))
+    for connection in dirty.connections and dict.fromkeys(dirty.connections):
+        encoded = None if connection.is_over else wire.encode(replica.connection_record(connection))
+        updates.append(wire.ReplicatedPeerConnection(room.id, connection.key, encoded))
+    for number in dirty.messages:
+        retained = room.messages.retained
+        encoded = wire.encode(retained.messages[number]) if number in retained.messages else None
+        updates.append(wire.ReplicatedMessage(room.id, number, encoded, retained.seqs.get(number, 0)))
+
+
+def _add_events(updates: list[wire.ReplicaUpdate], room: Room, dirty: DirtyRecords) -> None:
+    """Append the events that the replica lacks, in messages of about PIECE_BYTES. The last one also has webhooks and replies."""
+    log, webhooks = room.log, room.undelivered_events
+    last = max(log.copied or 0, log.seq - len(log))
     piece, size = [], 0
     for event in replica.event_records(room, log.seq - last):
         piece.append(wire.encode(event))
         size += len(piece[-1])
         last += 1
         if size >= PIECE_BYTES:
-            yield wire.ReplicatedEvents(room.id, last, log.old, piece)
+            updates.append(wire.ReplicatedEvents(room.id, last, log.old, piece))
             piece, size = [], 0
-    if piece or not len(log):
-        yield wire.ReplicatedEvents(room.id, log.seq, log.old, piece)
+    added, delivered = webhooks.take_added(), webhooks.take_delivered()
+    if log.copied is None:
+        added, delivered = webhooks.events, []
+    replies = dirty.replies and [reply for reply in dirty.replies if reply[0] not in dirty.participants]
+    if piece or added or delivered or replies or not len(log):
+        updates.append(wire.ReplicatedEvents(room.id, log.seq, log.old, piece, added, delivered, replies))

@@ -57,6 +57,8 @@ class Replica:
         self.release: Callable[[], None] = lambda: None
         """Function that deletes the successors' replicas of a suspended room, once the room is safe elsewhere."""
         self.room = b""
+        self.counters: wire.ReplicatedCounters | None = None
+        """Fields that are newer than those in `room`, if any."""
         self.decisions = b""
         self.rules: dict[tuple[str, str, str], bytes] | None = None
         """Encoded registers by key, and None if `decisions` has the whole table; see `wire.ReplicatedRoom`."""
@@ -111,6 +113,7 @@ class Replica:
 
     def put_room(self, message: wire.ReplicatedRoom) -> None:
         self.term, self.room, self.decisions = message.term, message.record, message.decisions or self.decisions
+        self.counters = None
         if message.rules is not None:
             self.rules = self.rules or {}
             for key, register in message.rules.items():
@@ -140,8 +143,8 @@ class Replica:
         self.is_owner_unreachable = True
         last_seq = self.seq
         events = [wire.encode(event) for event in self._events()]
-        room, gap_end = _skip_numbers(msgspec.msgpack.decode(self.room, type=RoomRecord), last_seq, me, ids)
-        self.room = wire.encode(room)
+        room, gap_end = _skip_numbers(self._room_record(), last_seq, me, ids)
+        self.room, self.counters = wire.encode(room), None
         self.log.leap(gap_end)
         for event in events:
             self.log.keep(event, len(event))
@@ -204,8 +207,16 @@ class Replica:
             message_seqs=self.message_seqs,
         )
 
+    def _room_record(self) -> RoomRecord:
+        room, counters = msgspec.msgpack.decode(self.room, type=RoomRecord), self.counters
+        if counters is None:
+            return room
+        if room.incarnation is not None:
+            room.incarnation.seq = counters.webhook_seq
+        return replace(room, version=counters.version, last_leave_reason=counters.last_leave_reason)
+
     def _room_records(self) -> tuple[RoomRecord, DecisionsRecord]:
-        room = msgspec.msgpack.decode(self.room, type=RoomRecord)
+        room = self._room_record()
         if self.rules is None:
             return room, msgspec.msgpack.decode(self.decisions, type=DecisionsRecord)
         table = {key: msgspec.msgpack.decode(register, type=Register) for key, register in self.rules.items()}
@@ -308,17 +319,20 @@ class ReplicaStore(dict[str, Replica]):
         if replica is None or replica.owner != owner:
             return
         match message:
+            case wire.ReplicatedEvents():
+                replica.add_events(message)
+            case wire.ReplicatedParticipant():
+                replica.put_participant(message.peer, message.record)
+            case wire.ReplicatedCounters():
+                replica.term, replica.counters = message.term, message
+                replica.clock_offset = min(replica.clock_offset, self._clock() - message.now)
+            case wire.ReplicatedPeerConnection():
+                replica.put_peer_connection(message.link, message.record)
             case wire.ReplicatedRoom():
                 replica.put_room(message)
                 replica.clock_offset = min(replica.clock_offset, self._clock() - message.now)
-            case wire.ReplicatedParticipant():
-                replica.put_participant(message.peer, message.record)
             case wire.ReplicatedMessage():
                 replica.put_message(message)
-            case wire.ReplicatedPeerConnection():
-                replica.put_peer_connection(message.link, message.record)
-            case wire.ReplicatedEvents():
-                replica.add_events(message)
             case wire.ReplicaOutdated():
                 replica.is_outdated = True
             case wire.ReplicaDropped(is_backup=True):

@@ -397,6 +397,17 @@ def room_record(room: Room, *, with_standings: bool = True) -> RoomRecord:
     )
 
 
+def record_fingerprint(room: Room) -> tuple[object, ...] | None:
+    """Return the values of a room's records that can change with a participant, except those of `wire.ReplicatedCounters`.
+
+    Other changes mark the room itself. Return None if the room has state whose changes show only in the encoded records.
+    """
+    rules, timers = room.rules, room.timers
+    if rules.standings.by_identity or rules.returning or (room.parts and any(part.save() for part in room.parts)):
+        return None
+    return timers.get("empty"), timers.get("end"), timers.get("log"), room.speakers.detected, room.issued_number
+
+
 def participant_record(participant: Participant) -> ParticipantRecord:
     cache, room, saved = participant.reply_cache, participant.session.room, NO_PARTICIPANT_PARTS
     for part in () if room is None else room.parts:
