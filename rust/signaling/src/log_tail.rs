@@ -20,6 +20,8 @@ pub struct EventLogTail<R, E> {
 enum StoredLogEntry<R, E> {
     /// Event that is stored as an encoded WebSocket frame in `EventLogTail::frames`. The value is the event's only recipient.
     Frame(R),
+    /// Event with a large frame in a small log, such as an SDP while a call is set up. The ring buffer would be copied to grow for each.
+    SeparateFrame(R, Box<[u8]>),
     /// Event that is stored as an object instead of a WebSocket frame, with the bytes that it counts towards the log's size limit.
     Object(E, usize),
 }
@@ -79,9 +81,13 @@ impl<R, E> EventLogTail<R, E> {
     pub fn push_frame(&mut self, frame: &[u8], receiver: R) -> bool {
         let before = self.seq;
         self.seq += 1;
-        self.frames.push(frame);
-        self.entries.push_back(StoredLogEntry::Frame(receiver));
         self.bytes += frame.len();
+        if frame.len() >= LARGE_FRAME_BYTES && self.bytes <= MAX_SMALL_LOG_BYTES {
+            self.entries.push_back(StoredLogEntry::SeparateFrame(receiver, frame.into()));
+        } else {
+            self.frames.push(frame);
+            self.entries.push_back(StoredLogEntry::Frame(receiver));
+        }
         self.shorten(self.max_entries);
         let is_replicated = self.replicated_seq == Some(before);
         if is_replicated {
@@ -102,6 +108,7 @@ impl<R, E> EventLogTail<R, E> {
             let Some(oldest) = self.entries.pop_front() else { return };
             self.bytes -= match oldest {
                 StoredLogEntry::Frame(_) => self.frames.pop(),
+                StoredLogEntry::SeparateFrame(_, frame) => frame.len(),
                 StoredLogEntry::Object(_, size) => size,
             };
         }
@@ -114,7 +121,7 @@ impl<R, E> EventLogTail<R, E> {
     pub fn objects(&self) -> impl Iterator<Item = &E> {
         self.entries.iter().filter_map(|entry| match entry {
             StoredLogEntry::Object(object, _) => Some(object),
-            StoredLogEntry::Frame(_) => None,
+            StoredLogEntry::Frame(_) | StoredLogEntry::SeparateFrame(..) => None,
         })
     }
 
@@ -125,11 +132,16 @@ impl<R, E> EventLogTail<R, E> {
         let mut frames = self.frames.newest(framed);
         entries.map(move |entry| match entry {
             StoredLogEntry::Frame(receiver) => LogEntryView::Frame(receiver, frames.next().unwrap_or_default()),
+            StoredLogEntry::SeparateFrame(receiver, frame) => LogEntryView::Frame(receiver, (frame, &[])),
             StoredLogEntry::Object(entry, _) => LogEntryView::Object(entry),
         })
     }
 }
 
+/// Size from which a frame in a small log has an allocation of its own, in bytes.
+const LARGE_FRAME_BYTES: usize = 1 << 10;
+/// Size up to which a log counts as small, in bytes: the offers and answers of a call of four.
+const MAX_SMALL_LOG_BYTES: usize = 96 << 10;
 /// Size above which a ring buffer leaves the heap, where the buffers of closed rooms would remain as holes, in bytes.
 const MAX_HEAP_BYTES: usize = 64 << 10;
 /// Smallest block that malloc maps by itself, in bytes (`LARGE_BYTES` in `cli/node_process.py`). Its unused pages cost no memory.
@@ -246,6 +258,19 @@ mod tests {
         assert!(!log.push('f', usize::MAX));
         assert!(log.push('g', 21), "an entry above all bounds is forgotten at once");
         assert_eq!((log.seq(), log.count()), (16, 0));
+    }
+
+    #[test]
+    fn event_log_keeps_the_order_of_large_and_small_frames_while_it_grows_and_evicts() {
+        let (mut log, mut expected) = (EventLogTail::new(1, 0, 60, usize::MAX), Vec::new());
+        for number in 0..200 {
+            let frame = number.to_string().repeat(if number % 3 == 0 { 1 } else { 2_000 });
+            log.push_frame(frame.as_bytes(), "peer");
+            expected.push(format!("peer:{frame}"));
+            assert_eq!(shown(&log, 50), expected[expected.len().saturating_sub(50)..]);
+        }
+        log.shorten(0);
+        assert_eq!(log.bytes, 0);
     }
 
     #[test]
