@@ -1791,10 +1791,12 @@ class InputCounters:
 class SocketReader:
     """Base class for the asyncio protocol of a client's WebSocket. Runs no Python code for messages that the fast path takes.
 
-    Uses ``fast_path`` and ``is_open`` of the connection, and ``read_buffer``, ``counters``, ``may_read`` and
-    ``settings.max_message_bytes`` of the table. The subclass must have these methods:
+    Uses ``fast_path``, ``is_open`` and ``message_size_factor`` of the connection, and ``read_buffer``, ``counters``, ``may_read``
+    and ``settings`` of the table. The subclass must have these methods:
 
     - ``_read(buffer, start, end)`` gets the data that the fast path has declined.
+    - ``_handle_parsed(messages, payload, control)`` gets what the fast path has declined after ``FrameParser.parse``, and returns
+      whether to read on. ``_reject(error)`` gets an error of that parser.
     - ``_defer(buffer, size)`` gets the data that must wait, because ``may_read`` has returned False.
     - ``_fast_path_failed(error)`` gets an exception of the fast path.
     """

@@ -135,32 +135,44 @@ class FrameReader(SocketReader, asyncio.BufferedProtocol):
             self._table.handler_failed(self._connection)
 
     def _read(self, buffer: bytes | memoryview, start: int, end: int) -> None:
-        connection, table, parser = self._connection, self._table, self._parser
         while start < end:
             try:
-                start, messages, payload, control = parser.parse(
-                    buffer, start, end, self.max_message_bytes(), table.settings.max_fragments
+                start, messages, payload, control = self._parser.parse(
+                    buffer, start, end, self.max_message_bytes(), self._table.settings.max_fragments
                 )
-            except MessageSizeError:
-                return connection.reject_oversized()
             except FrameError as error:
-                return connection.fail(CloseCode(error.close_code), str(error))
-            if self._awaits_join:
-                messages = self._skip_to_join(messages)
-            if messages and connection.is_open:
-                if not self.is_binary_known:
-                    self.is_binary_known = True
-                    connection.binary = bool(parser.binary)
-                counters = table.counters
-                counters.messages_in += len(messages)
-                counters.bytes_in += payload
-                table.deliver(connection, messages)
-            if control is not None:
-                opcode, data = control
-                if opcode == CLOSE:
-                    return self._handle_close(data)  # data after a CLOSE frame is ignored (§ 5.5.1)
-                if connection.is_open:
-                    self._handle_ping_or_pong(opcode, data)
+                self._reject(error)
+                return
+            if not self._handle_parsed(messages, payload, control):
+                return
+
+    def _reject(self, error: FrameError) -> None:
+        if isinstance(error, MessageSizeError):
+            self._connection.reject_oversized()
+        else:
+            self._connection.fail(CloseCode(error.close_code), str(error))
+
+    def _handle_parsed(self, messages: list[bytes], payload: int, control: tuple[int, bytes] | None) -> bool:
+        """Handle a result of the parser. Return False after a CLOSE frame, whose following data is ignored (§ 5.5.1)."""
+        connection, table = self._connection, self._table
+        if self._awaits_join:
+            messages = self._skip_to_join(messages)
+        if messages and connection.is_open:
+            if not self.is_binary_known:
+                self.is_binary_known = True
+                connection.binary = bool(self._parser.binary)
+            counters = table.counters
+            counters.messages_in += len(messages)
+            counters.bytes_in += payload
+            table.deliver(connection, messages)
+        if control is not None:
+            opcode, data = control
+            if opcode == CLOSE:
+                self._handle_close(data)
+                return False
+            if connection.is_open:
+                self._handle_ping_or_pong(opcode, data)
+        return True
 
     def _skip_to_join(self, messages: list[bytes]) -> list[bytes]:
         """Return the messages from the first `join` on. The client repeats its earlier requests after the resume."""

@@ -34,6 +34,12 @@ impl<'a> ClientFrame<'a> {
     }
 }
 
+/// Return whether `bytes` begin with a valid first fragment of a message, or with an incomplete frame.
+pub fn starts_with_partial_message(bytes: &[u8]) -> bool {
+    FrameHeader::read(bytes)
+        .is_ok_and(|head| head.is_none_or(|head| !head.is_final || head.size > bytes.len() - head.length))
+}
+
 /// Return whether a payload needs no UTF-8 validation, because it is binary or ASCII.
 pub fn is_plain(opcode: u8, payload: &[u8]) -> bool {
     opcode == BINARY || payload.is_ascii()

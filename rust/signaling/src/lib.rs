@@ -49,7 +49,7 @@ mod value;
 
 pub use audio_level::AudioLevel;
 pub use chat_replication::ReplicatedEvent;
-pub use client_frames::{ClientFrame, ProcessedFrameTotals, is_plain, process_frames};
+pub use client_frames::{ClientFrame, ProcessedFrameTotals, is_plain, process_frames, starts_with_partial_message};
 pub use connection_replication::ReplicatedConnection;
 pub use fast_path::{AcknowledgedPosition, FastPathOutcome, PeerNegotiationState, negotiation_key};
 pub use fast_path_parser::Encoding;

@@ -23,7 +23,7 @@ from harness.simulation.plane import SDP, Stage
 from palaver.gateway.connection_table import ConnectionTable
 from palaver.native import ProcessStallDetector
 from properties.test_fast_path import LIMITS, next_event, said, sit_down
-from unit.gateway.raw_websocket import TEXT, RawWebSocket, frame, serving
+from unit.gateway.raw_websocket import CONTINUATION, TEXT, RawWebSocket, frame, serving
 
 pytestmark = pytest.mark.uvloop
 
@@ -74,17 +74,17 @@ async def test_relayed_messages_run_no_python_code_except_one_flush_for_each_loo
 
         async def relay_offers(generation: int) -> None:
             for sender, _, to in pairs:
-                sender.send(frame(TEXT, said("sdpOffer", direction="p2p", sdp=SDP, generation=generation, **to)))
+                offer = said("sdpOffer", direction="p2p", sdp=SDP, generation=generation, **to)
+                fragments = frame(TEXT, offer[:50], final=False) + frame(CONTINUATION, offer[50:])
+                sender.send(fragments if generation % 2 else frame(TEXT, offer))
             for _, receiver, _ in pairs:
                 assert (await next_event(receiver, "transportOffer"))["generation"] == generation
 
-        await relay_offers(1)  # Python creates the connection between the peers
-        await relay_offers(2)  # the fast path looks up the receiver
         received = gateway.counters.messages_in
         with counted_frames() as calls:
             gateway.table._timer.cancel()
             gateway.table._on_timer()  # otherwise, only a slow run would include a tick
-            for generation in range(3, 3 + ROUNDS):
+            for generation in range(1, 1 + ROUNDS):
                 await relay_offers(generation)
 
     assert gateway.counters.messages_in == received + PAIRS * ROUNDS

@@ -45,7 +45,7 @@ impl FrameParser {
     }
 
     #[pyo3(signature = (buffer, start, end, max_bytes, max_fragments, /))]
-    fn parse<'py>(
+    pub(crate) fn parse<'py>(
         &mut self,
         py: Python<'py>,
         buffer: PyBuffer<u8>,

@@ -1,12 +1,14 @@
 //! Native part of the asyncio protocol of a client's WebSocket, so that no Python code runs for a message on the fast path.
 
+use palaver_signaling::{FastPathOutcome, starts_with_partial_message};
 use pyo3::buffer::PyBuffer;
 use pyo3::exceptions::PyException;
 use pyo3::prelude::*;
-use pyo3::types::{PyDict, PyTuple};
+use pyo3::types::{PyBytes, PyDict, PyTuple};
 use pyo3::{PyTraverseError, PyVisit, intern};
 
-use crate::signaling::fast_path::FastPath;
+use crate::signaling::client_frames::bytes_of;
+use crate::signaling::fast_path::{Entry, FastPath};
 use crate::signaling::frame_parser::FrameParser;
 
 /// Base class with the counters of the messages that the clients of a gateway have sent.
@@ -25,6 +27,13 @@ impl InputCounters {
     #[pyo3(signature = (*_arguments, **_named))]
     fn new(_arguments: &Bound<'_, PyTuple>, _named: Option<&Bound<'_, PyDict>>) -> Self {
         Self::default()
+    }
+}
+
+impl InputCounters {
+    const fn add(&mut self, messages: usize, bytes: usize) {
+        self.messages_in += messages;
+        self.bytes_in += bytes;
     }
 }
 
@@ -72,14 +81,10 @@ impl SocketReader {
             let data = slf.borrow().buffer.clone_ref(py);
             return slf.call_method1(intern!(py, "_defer"), (data, nbytes)).map(drop);
         }
-        let consumed = match Self::read_fast_path(slf, nbytes) {
-            Ok(consumed) => consumed,
-            Err(error) if error.is_instance_of::<PyException>(py) => {
-                slf.call_method1(intern!(py, "_fast_path_failed"), (error,))?;
-                0
-            }
-            Err(error) => return Err(error),
-        };
+        let mut consumed = Self::report_failure(slf, Self::read_fast_path(slf, nbytes))?;
+        if consumed < nbytes {
+            consumed = Self::read_in_pieces(slf, consumed, nbytes)?;
+        }
         if consumed < nbytes {
             let data = slf.borrow().buffer.clone_ref(py);
             slf.call_method1(intern!(py, "_read"), (data, consumed, nbytes))?;
@@ -105,6 +110,63 @@ impl SocketReader {
 }
 
 impl SocketReader {
+    /// Pass an exception of the fast path to the subclass, which closes the connection. Nothing then counts as handled.
+    fn report_failure(slf: &Bound<'_, Self>, handled: PyResult<usize>) -> PyResult<usize> {
+        match handled {
+            Err(error) if error.is_instance_of::<PyException>(slf.py()) => {
+                slf.call_method1(intern!(slf.py(), "_fast_path_failed"), (error,)).map(|_| 0)
+            }
+            handled => handled,
+        }
+    }
+
+    /// Assemble a message that comes in several fragments or reads, as an SDP often does, and offer it to the connection's `FastPath`. Return
+    /// the position in the buffer at which the subclass continues.
+    fn read_in_pieces(slf: &Bound<'_, Self>, start: usize, end: usize) -> PyResult<usize> {
+        let (py, reader) = (slf.py(), slf.borrow());
+        let connection = reader.connection.bind(py).clone();
+        let Ok(path) = connection.getattr(intern!(py, "fast_path"))?.cast_into::<FastPath>() else { return Ok(start) };
+        let buffer = PyBuffer::get(reader.buffer.bind(py))?;
+        let is_partial = !reader.parser.borrow(py).is_between_messages()
+            || starts_with_partial_message(&bytes_of(&buffer, end)?[start..]);
+        if !is_partial || !connection.getattr(intern!(py, "is_open"))?.is_truthy()? {
+            return Ok(start);
+        }
+        let settings = reader.table.bind(py).getattr(intern!(py, "settings"))?;
+        let max_bytes = settings.getattr(intern!(py, "max_message_bytes"))?;
+        let max_bytes = max_bytes.mul(connection.getattr(intern!(py, "message_size_factor"))?)?.extract()?;
+        let max_fragments = settings.getattr(intern!(py, "max_fragments"))?.extract()?;
+        let parsed = reader.parser.borrow_mut(py).parse(py, buffer, start, end, max_bytes, max_fragments);
+        drop(reader);
+        let (position, messages, _, control) = match parsed {
+            Ok(parsed) => parsed,
+            Err(error) => return slf.call_method1(intern!(py, "_reject"), (error,)).map(|_| end),
+        };
+        let rest = &messages[Self::report_failure(slf, Self::offer(slf, &path, &messages))?..];
+        if rest.is_empty() && control.is_none() {
+            return Ok(position);
+        }
+        let payload: usize = rest.iter().map(|message| message.as_bytes().len()).sum();
+        let may_continue = slf.call_method1(intern!(py, "_handle_parsed"), (rest, payload, control))?;
+        Ok(if may_continue.is_truthy()? { position } else { end })
+    }
+
+    /// Offer messages to a fast path until it declines one. Return the number of handled messages.
+    fn offer(slf: &Bound<'_, Self>, path: &Bound<'_, FastPath>, messages: &[Bound<'_, PyBytes>]) -> PyResult<usize> {
+        let py = slf.py();
+        for (index, message) in messages.iter().enumerate() {
+            let outcome = path.try_borrow_mut()?.process(py, message.as_bytes(), Entry::Direct)?;
+            if outcome == FastPathOutcome::SlowPath {
+                return Ok(index);
+            }
+            slf.borrow().counters.borrow_mut(py).add(1, message.as_bytes().len());
+            if outcome == FastPathOutcome::Close {
+                return Ok(index + 1);
+            }
+        }
+        Ok(messages.len())
+    }
+
     /// Offer the first `size` bytes of the buffer to the connection's fast path, if it has one. Return the number of bytes consumed.
     fn read_fast_path(slf: &Bound<'_, Self>, size: usize) -> PyResult<usize> {
         let py = slf.py();
@@ -121,10 +183,7 @@ impl SocketReader {
             Ok(path) => path.try_borrow_mut()?.take(py, PyBuffer::get(&buffer)?, size, max_payload)?,
             Err(_) => fast_path.call_method1(intern!(py, "take"), (buffer, size, max_payload))?.extract()?,
         };
-        let reader = slf.borrow();
-        let mut counters = reader.counters.borrow_mut(py);
-        counters.messages_in += messages;
-        counters.bytes_in += payload;
+        slf.borrow().counters.borrow_mut(py).add(messages, payload);
         Ok(consumed)
     }
 }
