@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from harness.processes.settings import node_settings
 from harness.simulation.plane import SDP, Stage
 from palaver.native import FastPath
-from unit.gateway.raw_websocket import CONTINUATION, PING, TEXT, RawWebSocket, frame, on_uvloop, serving
+from unit.gateway.raw_websocket import CONTINUATION, PING, TEXT, RawWebSocket, close_frame, frame, on_uvloop, serving
 
 LIMITS = {"candidates_per_second": 1000, "candidate_burst": 1000}
 MANNERS = ["plain", "plain", "letters", "parts", "ping", "heartbeat"]
@@ -82,3 +82,27 @@ async def test_ice_candidates_relayed_on_the_fast_path_arrive_once_and_in_order(
             seen = event["seq"]
         paths = [socket.fast_path for socket in gateway.table.sockets]
         assert sum(isinstance(path, FastPath) for path in paths) == 2
+
+
+@pytest.mark.parametrize(
+    ("rest", "code"),
+    [
+        (frame(TEXT, b"{}"), 1002),
+        (frame(CONTINUATION, b"\xff"), 1007),
+        (frame(CONTINUATION, b" " * 20_000), 1009),
+        (frame(CONTINUATION, b" ", final=False) * 8, 1009),
+        (close_frame(1000) + frame(TEXT, b"{}"), 1000),
+    ],
+    ids=["new message", "not UTF-8", "too large", "too many fragments", "close"],
+)
+@on_uvloop
+async def test_fragments_on_the_fast_path_keep_the_rules_and_limits_of_frames(rest: bytes, code: int) -> None:
+    stage = Stage()
+    async with (
+        serving(stage.plane.messages, max_message_bytes=20_000, max_fragments=8) as gateway,
+        RawWebSocket.open(gateway) as alice,
+    ):
+        await sit_down(alice, stage, "alice")
+        assert [type(socket.fast_path) for socket in gateway.table.sockets] == [FastPath]
+        alice.send(frame(TEXT, b"{", final=False) + rest)
+        assert await alice.close_code() == code

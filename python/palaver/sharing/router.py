@@ -325,6 +325,10 @@ class RoomRouter:
         return any(lost_at > since for lost_at in (self.roster.lost_at | self.roster.returning).values())
 
     @property
+    def is_recovering(self) -> bool:
+        return self._buffered is not None
+
+    @property
     def clock_skew(self) -> float:
         """Offset of this node's clock from most other nodes, in seconds; 0.0 if below MAX_CLOCK_SKEW_SECONDS.
 
@@ -648,6 +652,10 @@ class DeferredRoomRouter:
     def may_have_cut_off_clients(self, since: float) -> bool:
         router = self.router
         return router is not None and (router.majority.is_minority or router.roster.disconnects_until >= since)
+
+    @property
+    def is_recovering(self) -> bool:
+        return self.router is not None and self.router.is_recovering
 
     @property
     def clock_lag(self) -> float:

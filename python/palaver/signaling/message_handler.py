@@ -562,12 +562,11 @@ class SignalingMessageHandler:
             self.fast_paths.enable(caller)
 
     def _prepare_for_offers(self, join: Message) -> None:
-        """Give the fast path to a client that has joined a peer-to-peer call, whose offers follow at once.
-
-        A forwarded client gets it with its next message, which must not overtake those that are buffered after a stall.
-        """
+        """Give the fast path to a client that has joined a peer-to-peer call, whose offers follow at once."""
         caller, room = join.caller, join.caller.session.room
-        if room is not None and room.call == "p2p" and not (caller.pending or caller.is_forwarded or join.finish):
+        if room is None or room.call != "p2p" or caller.pending or join.finish:
+            return
+        if self.forwarding is None or not self.forwarding.is_recovering:  # no message may overtake the buffered ones
             self._enable_fast_path_early(caller)
 
     def _handle_envelopes(self, caller: ClientConnectionState, codec: Codec, message: bytes) -> Message | None:

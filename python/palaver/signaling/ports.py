@@ -371,6 +371,10 @@ class ClientForwarder(ClusterLosses, Protocol):
     def has_successor(self, room: str) -> bool:
         """Return whether another node could take over a room of this node, including one that is about to be opened."""
 
+    @property
+    def is_recovering(self) -> bool:
+        """Whether this node has stalled, and buffers the messages of clients until it knows which rooms it still owns."""
+
     def claim_locally(self, room: str) -> bool:
         """Become the owner of a new room if that needs no message to another node. Return whether this node got the room."""
 

@@ -59,7 +59,7 @@ def test_native_fast_path_and_python_path_relay_every_ice_candidate_form_identic
             assert reply == {}, (fast, given)
             assert [each["candidates"] for each in bob.take()] == [[told]], (fast, given)
         log = stage.plane.sessions.rooms["room"].log
-        assert count_framed_events(log) == (len(AS_THEY_ARE) if fast else 0), "those that are told as they came go fast"
+        assert count_framed_events(log) == (1 + len(AS_THEY_ARE) if fast else 0), "the offer, and the unchanged forms"
 
 
 def test_null_candidates_are_relayed_as_end_of_candidates() -> None:

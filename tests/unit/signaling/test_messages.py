@@ -231,9 +231,9 @@ def test_handler_exception_is_an_internal_error_with_a_log_reference(
     def broken(*_: object) -> None:
         raise RuntimeError("a bug")
 
-    monkeypatch.setitem(stage.plane.router._handlers, "heartbeat", broken)
+    monkeypatch.setitem(stage.plane.router._handlers, "updatePeer", broken)
     with pytest.raises(Refusal, match="internal") as refused:
-        alice.call("heartbeat", t=1)
+        alice.call("updatePeer", name="Alice")
     assert refused.value.data["ref"] == caplog.records[-1].ref  # type: ignore[attr-defined]
     assert alice.call("roomInfo")["counts"]["peers"] == 1
 
