@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from hashlib import blake2b
 from typing import TYPE_CHECKING, Any, Final, Literal, TypeVar
 
@@ -46,6 +46,8 @@ def request_key(params: Params) -> str:
 
 class ReplyCache:
     """Recent replies to one participant, so that a request that is repeated after a lost reply takes effect only once."""
+
+    __slots__ = ("_kinds",)
 
     def __init__(self, *replies: Mapping[str, Struct]) -> None:
         self._kinds: dict[type[Struct], dict[str, Any]] = {}
@@ -221,12 +223,13 @@ class Participant(Struct, eq=False):
     quality: ConnectionQuality = field(default_factory=ConnectionQuality)
     history: QualityHistory | None = None
     """Quality over time. None until the media node or the client reports on the connection."""
-    stats: ParticipantStats = field(default_factory=ParticipantStats)
+    stats: ParticipantStats | None = None
+    """Reported statistics. None until the first report."""
     trace_subscription: tuple[frozenset[str], float] | None = None
     """Names of the trace events that the participant has subscribed to, and the expiry time of the subscription."""
-    media_error_times: list[float] = []
+    media_error_times: Sequence[float] = ()
     """Times of recent media error reports, for the rate limit."""
-    logged_error_times: list[float] = []
+    logged_error_times: Sequence[float] = ()
     """Times of recent media error reports that were logged at INFO, to limit the rate of log messages."""
     unreported_changes: int = 0
     """Number of changes to name and attributes whose webhook event the throttle still delays."""
@@ -404,7 +407,8 @@ class Participant(Struct, eq=False):
             del self.consumer_counts[consumer.producer]
 
     def remember_closed(self, id: str) -> None:
-        self.stats.remove(id)
+        if self.stats is not None:
+            self.stats.remove(id)
         remember_id(self.closed_ids, id)
 
     def store_media_session(self, record: bytes) -> None:

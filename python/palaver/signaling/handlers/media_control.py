@@ -26,7 +26,7 @@ from palaver.protocol.methods.media_control import (
     StatsResult,
 )
 from palaver.protocol.methods.session import EMPTY, Empty
-from palaver.rooms.participant import Participant, StatsSubject
+from palaver.rooms.participant import Participant, ParticipantStats, StatsSubject
 from palaver.rooms.rights import token_identity
 from palaver.rooms.room import Room
 from palaver.rooms.session import SignalingSession
@@ -171,10 +171,11 @@ class MediaControlHandler:
         if media.kind != kind:
             raise ProtocolError("invalid_params", f"the track is {media.kind}: use {media.kind}Stats", path="$")
         if params.samples is None:
-            return StatsResult(owner.stats.read(key, message.now))
+            return StatsResult([] if owner.stats is None else owner.stats.read(key, message.now))
         if owner is not participant:
             raise ProtocolError("forbidden", "you can only report statistics for yourself")
         message.work = len(params.samples)
+        owner.stats = owner.stats or ParticipantStats()
         owner.stats.add(key, params.samples, message.now, self.settings.limits.stats_bytes_per_peer)
         return EMPTY
 
@@ -213,20 +214,17 @@ class MediaControlHandler:
 
     def _count_logged_error(self, participant: Participant, now: float) -> bool:
         """Count an error that is logged at INFO. Return False if the participant has reached MAX_LOGGED_ERRORS."""
-        times = participant.logged_error_times
-        times[:] = [when for when in times if when > now - ERROR_WINDOW]
+        times = [when for when in participant.logged_error_times if when > now - ERROR_WINDOW]
         if len(times) >= MAX_LOGGED_ERRORS:
             return False
-        times.append(now)
+        participant.logged_error_times = [*times, now]
         return True
 
     def _choose_advice(self, participant: Participant, params: MediaErrorReport, now: float) -> Advice:
         if params.name in DEVICE_ERRORS:
             return "none"
-        failures = participant.media_error_times
-        failures[:] = [when for when in failures if when > now - ERROR_WINDOW]
-        failures.append(now)
-        del failures[:-MAX_LOGGED_ERRORS]  # more errors do not change the advice
+        recent = [when for when in participant.media_error_times if when > now - ERROR_WINDOW]
+        failures = participant.media_error_times = [*recent, now][-MAX_LOGGED_ERRORS:]  # more do not change the advice
         has_turn = any(
             url.startswith(("turn:", "turns:"))
             for server in self.streams.ice_servers(participant.identity, participant.session)
