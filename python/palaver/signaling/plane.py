@@ -242,7 +242,7 @@ class SignalingPlane:
             refused_joins=self.refused_joins,
         )
         self.messages.fast_paths.send_messages(conversation.accept_ordinary)
-        self.messages.fast_paths.take_audio_levels(media_control.accept_steady_level)
+        self.messages.fast_paths.take_audio_levels(media_control.accept_steady_level, media_control.accept_held_level)
         self.media_reports = MediaEventHandler(self.sessions, self.streams, self.messages.received_lossy)
         auth.token_expiry.set_media_blocked = self.media_reports.set_blocked
 

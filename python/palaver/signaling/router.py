@@ -40,6 +40,7 @@ AcceptedMessage = tuple[str, str, str, int, list[SignalingSession]]
 """Chat message that the fast path may send: the sender's peer id and identity, the message's id and time, and the recipients."""
 MessageAcceptor = Callable[[SignalingSession, str, str | None], AcceptedMessage | None]
 LevelAcceptor = Callable[[SignalingSession, float, float], bool]
+HeldLevelAcceptor = Callable[[SignalingSession, float, int], bool]
 NATIVE_METHODS: Final = ("sdpOffer", "sdpAnswer", "iceCandidate", "heartbeat", "audioLevel", "sendMessage")
 """Methods whose ordinary requests the fast path handles."""
 
@@ -171,6 +172,7 @@ class FastPathFactory:
         self._sessions = sessions
         self._turns = sessions.turns
         self._accept_level: LevelAcceptor | None = None
+        self._accept_held_level: HeldLevelAcceptor | None = None
         self._accept_message: MessageAcceptor | None = None
         self._shared = FastPathContext(clock, calls, seconds, unless=[sessions.faults.active, sessions.undelivered])
         self._wall = wall
@@ -199,7 +201,10 @@ class FastPathFactory:
             acknowledge=self._acknowledge,
         )
         self._shared.take_audio_levels(
-            rate=rate_of("audioLevel"), seconds=self._seconds["audioLevel"], accept=self._take_level
+            rate=rate_of("audioLevel"),
+            seconds=self._seconds["audioLevel"],
+            accept=self._take_level,
+            held=(self._take_held_level, self._sessions.deliver_all),
         )
         if self._accept_message is not None:
             self._shared.send_messages(
@@ -215,14 +220,19 @@ class FastPathFactory:
         self._accept_message = accept
         self.configure()
 
-    def take_audio_levels(self, accept: LevelAcceptor) -> None:
-        """Let the fast paths answer the audio levels for which `accept(session, level, now)` returns True."""
-        self._accept_level = accept
+    def take_audio_levels(self, accept: LevelAcceptor, accept_held: HeldLevelAcceptor) -> None:
+        """Let the fast paths answer the audio levels that these functions accept: without `holdMs`, and with it."""
+        self._accept_level, self._accept_held_level = accept, accept_held
 
     def _take_level(self, session: SignalingSession, level: float, now: float) -> bool:
         if self._accept_level is None or self._admission.shedding or not self._may_change_room(session):
             return False
         return self._accept_level(session, level, now)
+
+    def _take_held_level(self, session: SignalingSession, level: float, hold_ms: int) -> bool:
+        if self._accept_held_level is None or self._admission.shedding or not self._may_change_room(session):
+            return False
+        return self._accept_held_level(session, level, hold_ms)
 
     def _acknowledge(self, session: SignalingSession, seq: int) -> bool:
         if not self._may_change_room(session):

@@ -124,13 +124,16 @@ def test_client_learns_that_the_media_node_detects_its_speech(stage: Stage, alic
 
 
 @pytest.mark.parametrize("binary", [False, True], ids=["JSON", "MessagePack"])
-def test_fast_path_and_slow_path_treat_audio_levels_alike(binary: bool) -> None:
+@pytest.mark.parametrize("held_share", [0.1, 0.9])
+def test_fast_path_and_slow_path_treat_audio_levels_alike(binary: bool, held_share: float) -> None:
     rng = random.Random(1)
     scenarios = [RelayScenario(is_fast, (binary,) * 3) for is_fast in (True, False)]
+    holds = [{"holdMs": hold_ms} for hold_ms in (0, 1, 7000, 7000, 7000, 10_000, 10_001, -1, 0.5, None)]
+    holds += [{"level": 0, "holdMs": hold_ms} for hold_ms in (0, 0, 7000)]
     for _ in range(300):
         number, seconds = int(rng.random() < 0.05), rng.choice([0.0, 0.3, 1.0, 1.0, 1.0, 2.5])
         params = rng.choice([*[{"level": 0.2}, {"level": 0.25}] * 8, {"level": 0.9}, {"level": 0.0}, {"level": 1.5}])
-        params = params | ({"holdMs": rng.choice([0, 7000])} if rng.random() < 0.1 else {})
+        params = params | (rng.choice(holds) if rng.random() < held_share else {})
         for scenario in scenarios:
             scenario.clients[number].request("audioLevel", **params)
             scenario.stage.advance(seconds)

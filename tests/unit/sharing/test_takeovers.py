@@ -183,6 +183,7 @@ def test_speaker_with_a_long_hold_is_shown_without_interruption_through_a_room_t
 def test_latest_speaker_keeps_the_hold_and_then_expires_after_a_room_takeover(fault: str) -> None:
     takeover = Takeover(fault)
     first, second, listener = takeover.away
+    first.call("heartbeat", t=0)  # enables the fast path
     first.call("audioLevel", level=0.5, holdMs=7000)
     second.call("audioLevel", level=0.2, holdMs=7000)
     first.call("audioLevel", level=0, holdMs=0)

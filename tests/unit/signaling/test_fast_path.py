@@ -70,6 +70,25 @@ def test_fast_path_takes_only_audio_levels_that_cause_no_event_or_refusal(stage:
     assert not takes(0.9)
 
 
+@pytest.mark.parametrize("obstacle", ["detected", "shedding", "large room"])
+def test_fast_path_starts_and_ends_ordinary_speech(stage: Stage, alice: Client, obstacle: str) -> None:
+    def takes(params: bytes) -> bool:
+        return alice.fast_path.pass_on(b'{"jsonrpc":"2.0","method":"audioLevel","params":{%s}}' % params)
+
+    alice.call("heartbeat", t=0)
+    seq, start = alice.seq, b'"level":0.2,"holdMs":7000'
+    assert takes(start) and takes(start) and takes(b'"level":0,"holdMs":0')
+    assert alice.seq == seq + 2
+    if obstacle == "detected":
+        stage.plane.media_reports.speakers("room", [alice.peer])
+    elif obstacle == "shedding":
+        stage.plane.admission.shedding = 1
+    else:
+        for number in range(16):
+            stage.enter(f"guest-{number}")
+    assert not takes(start)
+
+
 def test_fast_path_accepts_a_heartbeat_notification_without_replying(alice: Client) -> None:
     alice.call("heartbeat", t=0)
     before = len(alice.raw)

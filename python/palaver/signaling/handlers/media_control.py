@@ -57,6 +57,8 @@ ERROR_WINDOW: Final = 30.0
 """Period in which repeated media errors of a participant escalate the advice, from ICE restart to rejoin, in seconds."""
 MAX_LOGGED_ERRORS: Final = 10
 """Errors of one participant within ERROR_WINDOW that are logged at INFO. Further ones are logged at DEBUG."""
+MAX_FAST_SPEECH_PARTICIPANTS: Final = 16
+"""Size of a room up to which the fast path changes the speakers. In larger rooms, the work may count as further requests."""
 
 Advice = Literal["ice_restart", "turn_tls", "rejoin", "none"]
 
@@ -145,15 +147,27 @@ class MediaControlHandler:
     def accept_steady_level(self, session: SignalingSession, level: float, now: float) -> bool:
         """Record an audio level for the fast path. Return False, with nothing changed, if `audio_level` might do more."""
         room, participant = session.room, session.participant
-        if room is None or participant is None or participant.is_unlisted or participant.is_listed_for_chat:
+        if room is None or participant is None or not _is_listed_speaker(participant):
             return False
-        try:
-            require_publishing(participant.grants, participant.role, "microphone")
-        except ProtocolError:  # `audio_level` reports the refusal
+        return _ignores_levels(room, participant) or room.speakers.extend_steady(participant.peer, level, now)
+
+    def accept_held_level(self, session: SignalingSession, level: float, hold_ms: int) -> bool:
+        """Start, extend or end speech for the fast path, which confirms `hold_ms` and then delivers the events.
+
+        Return False, with nothing changed, if `audio_level` might do more or reply differently.
+        """
+        room, participant = session.room, session.participant
+        if room is None or participant is None or participant.is_unlisted:
             return False
-        if participant.peer in room.speakers.heard_by_node or room.mutes.covers(participant.identity, "microphone"):
-            return True
-        return room.speakers.extend_steady(participant.peer, level, now)
+        if len(room.participants) > MAX_FAST_SPEECH_PARTICIPANTS:
+            return False
+        if not hold_ms:
+            self.sessions.room_timers.limit_speech(room, participant.peer, 0.0)
+        elif _is_listed_speaker(participant) and not _ignores_levels(room, participant):
+            self.sessions.room_timers.report_audio_level(room, participant.peer, level, hold_ms / 1000)
+        else:
+            return False
+        return True
 
     def video_stats(self, message: Message, params: StatsParams) -> Empty | StatsResult:
         return self._store_or_read_stats("video", message, params)
@@ -234,6 +248,19 @@ class MediaControlHandler:
             ("ice_restart", "turn_tls", "rejoin") if has_turn else ("ice_restart", "rejoin")
         )
         return escalation[min(len(failures), len(escalation)) - 1]
+
+
+def _is_listed_speaker(participant: Participant) -> bool:
+    """Return whether a participant may speak, and stays listed without doing so."""
+    try:
+        require_publishing(participant.grants, participant.role, "microphone")
+    except ProtocolError:  # `audio_level` reports the refusal
+        return False
+    return not (participant.is_unlisted or participant.is_listed_for_chat)
+
+
+def _ignores_levels(room: Room, participant: Participant) -> bool:
+    return participant.peer in room.speakers.heard_by_node or room.mutes.covers(participant.identity, "microphone")
 
 
 def _change_mutes(change: Callable[..., MuteResult], message: Message, params: Mute) -> MuteResult:
