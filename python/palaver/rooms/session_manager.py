@@ -831,8 +831,10 @@ class SessionManager:
         if room is None or participant is None or not session.seq_seen <= seq <= session.last_seq:
             return
         seen_before, session.seq_seen = session.seq_seen, seq
-        room.deliver()
-        room.dispatcher.catch_up(participant)
+        if self.undelivered:
+            room.deliver()
+        if participant.is_unlisted:
+            room.dispatcher.catch_up(participant)
         if session.is_up_to_date:
             seq = room.log.seq
         for part in room.parts:

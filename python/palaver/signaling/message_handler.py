@@ -281,7 +281,10 @@ class SignalingMessageHandler:
             self.sessions.end(session, "left")
 
     def _has_outdated_nodes(self, connection: Connection) -> bool:
-        return self.caller(connection).has_outdated_nodes(self.directory.nodes(connection.host))
+        caller, node_list = self._callers[connection.id], self.directory.node_list()
+        if caller.node_list is not node_list and not caller.has_outdated_nodes(self.directory.nodes(connection.host)):
+            caller.node_list = node_list
+        return caller.node_list is not node_list
 
     def _caller_of(self, session: SignalingSession) -> ClientConnectionState | None:
         return None if session.sink is None else self._callers.get(cast("Connection", session.sink).id)

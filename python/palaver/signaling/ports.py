@@ -316,6 +316,9 @@ class RoomDirectory(Protocol):
     def closed(self, room: str) -> None:
         """Record that a room of this node has closed, so that its ownership is released."""
 
+    def node_list(self) -> object:
+        """Return an object that stays the same one only as long as `nodes` returns the same URLs."""
+
     def nodes(self, host: str) -> Sequence[str]:
         """Return the WebSocket URLs of other nodes for clients that connected to `host`, best first.
 

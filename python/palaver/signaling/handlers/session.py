@@ -598,7 +598,7 @@ class SessionHandler:
     def _other_nodes(self, message: Message) -> list[str] | None:
         """Return the URLs of other nodes for the client's failover, or None if the client's list is still current."""
         caller = message.caller
-        nodes = self.directory.nodes(caller.connection.host)
+        nodes, caller.node_list = self.directory.nodes(caller.connection.host), self.directory.node_list()
         if not caller.has_outdated_nodes(nodes):
             return None
         if self.forwarding is not None:
@@ -713,5 +713,5 @@ def _snapshot_size(room: Room) -> int:
 
 @lru_cache(maxsize=64)
 def _interned(urls: frozenset[str]) -> frozenset[str]:
-    """Return an equal set that clients share. Every heartbeat reads the set, which then is in the processor's cache."""
+    """Return an equal set that clients share, which saves memory."""
     return urls
