@@ -771,10 +771,9 @@ class Room:
         self.departed.add(peer, reason, participant.decisions)
         self.speakers.remove(peer)
         self.trace_subscribers.pop(peer, None)
+        self.dispatcher.trim_log()
         if is_listed:
             self.version += 1
-        else:  # otherwise, the acknowledgments of `peerLeft` trim the log
-            self.dispatcher.trim_log()
         actor, note = (by, "") if cause is None else (cause.by, cause.note)
         history = None if participant.grants.takes_no_place else participant.history  # such a participant has no call
         quality = None if history is None else history.summarize(self._context.clock())

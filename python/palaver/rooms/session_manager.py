@@ -171,8 +171,6 @@ class RoomIndex:
         """Number of participants by room name."""
         self._by_size: SortedKeys[tuple[int, str]] = SortedKeys()
         """Rooms as (negated number of participants, name), so that the largest room comes first."""
-        self._resized: dict[str, Room] = {}
-        """Rooms whose places in `_by_size` are outdated. Only a listing by size updates them, which may never happen."""
         self.sessions: dict[str, SignalingSession] = {}
         """Joined and suspended sessions by id."""
         self.session_ids: SortedKeys[str] = SortedKeys()
@@ -201,17 +199,16 @@ class RoomIndex:
         self._names.remove(room.id)
         self._by_age.remove((room.log.epoch, room.id))
         self._by_size.remove((-self._sizes.pop(room.id), room.id))
-        self._resized.pop(room.id, None)
         for part in room.parts:
             del self._with_part[type(part)][room.id]
         self.with_standings.pop(room.id, None)
 
-    def _update_sizes(self) -> None:
-        while self._resized:
-            name, room = self._resized.popitem()
-            self._by_size.remove((-self._sizes[name], name))
-            size = self._sizes[name] = len(room.participants)
-            self._by_size.add((-size, name))
+    def _resize(self, room: Room) -> None:
+        size = len(room.participants)
+        if self._sizes.get(room.id, size) != size:
+            self._by_size.remove((-self._sizes[room.id], room.id))
+            self._by_size.add((-size, room.id))
+            self._sizes[room.id] = size
 
     def in_order(self, order: RoomOrder, after: str = "") -> Iterator[str]:
         """Return the room names in this order. `after` skips all names up to this one; it applies to the order "name" only."""
@@ -219,7 +216,6 @@ class RoomIndex:
             case "name":
                 return self._names.after(after)
             case "people":
-                self._update_sizes()
                 return (name for _, name in self._by_size)
             case "newest":
                 return (name for _, name in reversed(self._by_age))
@@ -242,15 +238,13 @@ class RoomIndex:
             self.session_ids.add(session.session_id)
         self.sessions[session.session_id] = session
         self._joined.add(participant.identity, session)
-        if room.id in self._sizes:
-            self._resized[room.id] = room
+        self._resize(room)
 
     def remove_session(self, session: SignalingSession) -> None:
         """Remove a session that has just left its room but still refers to it."""
         id, room, participant = session.session_id, session.room, session.participant
         assert room is not None and participant is not None, "the session had joined a room"
-        if room.id in self._sizes:
-            self._resized[room.id] = room
+        self._resize(room)
         self._joined.remove(participant.identity, session)
         if self.sessions.get(id) is not session:  # the client has resumed with a new session object of the same id
             return
