@@ -349,9 +349,7 @@ def parse_options() -> argparse.Namespace:
 def main() -> int:
     chosen = parse_options()
     if chosen.memory:
-        return report(
-            Section("memory", describe_origin("bench-people ARGS=--memory"), [*memory_after_peak(chosen)]), chosen
-        )
+        return report(Section("", describe_origin("bench-people ARGS=--memory"), [*memory_after_peak(chosen)]), chosen)
     if not chosen.hold:
         origin = f"{describe_origin('bench-people')} Rounds: {chosen.rounds}."
         section = Section("people", origin, [*compare(chosen)])

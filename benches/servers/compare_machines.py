@@ -180,7 +180,7 @@ class MachineRun:
             compared = {name: deployments[name] for name in deployments if name not in SCALING_ONLY}
             (measured[CALL],) = self._take_turns(compared, [set_up_calls])
             for name, deployment in deployments.items():
-                methods = ("sendMessage", "iceCandidate") if name in compared else ("sendMessage",)
+                methods = ("sendMessage", "sdpOffer", "iceCandidate") if name in compared else ("sendMessage",)
                 run_named(name, deployment.servers.require_tuned_paths, *methods)
         self.results.memory |= memory
         for operation, steps_by_name in measured.items():

@@ -481,10 +481,13 @@ def test_call_forms_of_earlier_releases_work(stage, call):
 def test_requests_of_clients_pass_through_the_four_entry_points(entered):
     stage = Stage()
     alice, bob = stage.enter("alice"), stage.enter("bob")
-    alice.call("sdpOffer", **LINK, to=bob.peer, direction="p2p", sdp=SDP)
-    bob.call("sdpAnswer", **LINK, to=alice.peer, sdp=SDP)
-    params = {**LINK, "to": bob.peer, "candidates": [CANDIDATE]}
-    alice.receive(json.dumps([{"jsonrpc": "2.0", "method": "iceCandidate", "params": params}]).encode())
+    for sender, method, params in (
+        (alice, "sdpOffer", {"to": bob.peer, "direction": "p2p", "sdp": SDP}),
+        (bob, "sdpAnswer", {"to": alice.peer, "sdp": SDP}),
+        (alice, "iceCandidate", {"to": bob.peer, "candidates": [CANDIDATE]}),
+    ):
+        batch = [{"jsonrpc": "2.0", "method": method, "params": LINK | params}]  # the fast path takes no batch
+        sender.receive(json.dumps(batch).encode())
     assert entered == ["handle_join", "handle_join", "handle_offer", "handle_answer", "handle_ice"]
 
 

@@ -74,7 +74,9 @@ def count_instructions(work: Callable[[], object]) -> int:
 
 
 class EventIgnoringClient(Client):
-    """Client that ignores events, because decoding them would take most of the time."""
+    """Client that ignores events, because decoding them would take most of the time. Python handles all its requests."""
+
+    fast_path = property(lambda client: None, lambda client, path: None)
 
     def send_frame(self, frame: bytes, droppable: bool = False) -> bool:
         return self.is_open

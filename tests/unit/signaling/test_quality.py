@@ -234,11 +234,11 @@ def test_track_statistics_of_a_participant_stay_within_their_memory_budget(sampl
     alice = stage.enter("alice")
     for number in range(64):
         alice.call("createProducer", id=f"p{number}", transport="t", kind="video", source="camera")
-    statistics = stage.plane.sessions.rooms["room"].participants[alice.peer].stats
+    participant = stage.plane.sessions.rooms["room"].participants[alice.peer]
     for number in range(64):
         for _ in range(4):
             alice.call("videoStats", producer=f"p{number}", samples=[sample] * 8)
-            assert statistics.memory_bytes <= budget
+            assert participant.stats.memory_bytes <= budget
     assert len(alice.call("videoStats", producer="p63")["stats"]) >= 1
 
 
