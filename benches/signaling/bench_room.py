@@ -10,6 +10,7 @@ import msgspec
 from harness.processes.settings import node_settings
 from harness.simulation.plane import Stage
 from palaver.native import FastPath
+from palaver.protocol.codec import payload_of
 from palaver.signaling.ports import Connection
 
 RATE: Final = 10_000_000
@@ -50,6 +51,7 @@ class CountingConnection:
         self.fast_path: FastPath | None = None
         self.sent = 0
         self.last = b""
+        self.last_frame = b""
 
     def send(self, message: bytes, droppable: bool = False) -> bool:
         self.sent += 1
@@ -58,7 +60,7 @@ class CountingConnection:
 
     def send_frame(self, frame: bytes, droppable: bool = False) -> bool:
         self.sent += 1
-        self.last = frame
+        self.last_frame = frame
         return True
 
     def close(self, code: int, reason: str = "") -> None:
@@ -97,9 +99,9 @@ class BenchRoom:
         return encoded_request(method, params, self._binary)
 
     def call(self, sink: CountingConnection, method: str, **params: Any) -> Any:
-        sink.last = b""
+        sink.last = sink.last_frame = b""
         self.messages.received(sink, self.message(method, **params))
-        reply = self.codec.decode(sink.last)
+        reply = self.codec.decode(sink.last or payload_of(sink.last_frame))  # the fast path sends frames
         assert "result" in reply, reply
         return reply
 
