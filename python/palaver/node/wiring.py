@@ -129,9 +129,6 @@ class SingleNodeRoomDirectory:
     def closed(self, room: str) -> None:
         """Do nothing, because no other node needs to know."""
 
-    def node_list(self) -> tuple[str, ...]:
-        return ()
-
     def nodes(self, host: str) -> Sequence[str]:
         return ()
 
@@ -155,12 +152,8 @@ class ClusterRoomDirectory(SingleNodeRoomDirectory):
         router = self._forwarding.router
         return router is not None and router.has_recent_loss
 
-    def node_list(self) -> tuple[str, ...]:
-        router = self._forwarding.router
-        return () if router is None else router.roster.failover_urls
-
     def nodes(self, host: str) -> Sequence[str]:
-        urls = self.node_list()
+        urls = self._forwarding.failover_urls()
         order = int(random.random() * SHUFFLE_ORDERS) if len(urls) > 1 else 0
         return _shuffled_urls(urls, host, order) if urls else ()
 

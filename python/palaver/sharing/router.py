@@ -620,6 +620,9 @@ class DeferredRoomRouter:
     def relocate(self, room: str) -> bool:
         return self.router is not None and self.router.rooms.relocate(room)
 
+    def failover_urls(self) -> tuple[str, ...]:
+        return () if self.router is None else self.router.roster.failover_urls
+
     def sort_by_distance(self, client: Connection, urls: Sequence[str]) -> Sequence[str]:
         """Move the URLs of nodes outside a client's region to the end."""
         if self.router is None or not self.router.roster.spans_regions:

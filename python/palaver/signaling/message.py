@@ -206,8 +206,8 @@ class ClientConnectionState:
     """Times of recent error replies, without those about rate limits."""
     refusals: int = 0
     """Number of consecutive requests over a rate limit."""
-    node_list: object = None
-    """Result of `RoomDirectory.node_list` for which `nodes` is known to be current."""
+    checked_urls: tuple[str, ...] | None = None
+    """Result of `ClientForwarder.failover_urls` for which `nodes` is known to be current."""
     nodes: frozenset[str] = NO_NODES
     """URLs of the other nodes that were last sent to the client for failover."""
     connected_at: float = 0.0

@@ -281,10 +281,15 @@ class SignalingMessageHandler:
             self.sessions.end(session, "left")
 
     def _has_outdated_nodes(self, connection: Connection) -> bool:
-        caller, node_list = self._callers[connection.id], self.directory.node_list()
-        if caller.node_list is not node_list and not caller.has_outdated_nodes(self.directory.nodes(connection.host)):
-            caller.node_list = node_list
-        return caller.node_list is not node_list
+        caller, urls = (
+            self._callers[connection.id],
+            None if self.forwarding is None else self.forwarding.failover_urls(),
+        )
+        if urls is None or caller.checked_urls is not urls:
+            if caller.has_outdated_nodes(self.directory.nodes(connection.host)):
+                return True
+            caller.checked_urls = urls
+        return False
 
     def _caller_of(self, session: SignalingSession) -> ClientConnectionState | None:
         return None if session.sink is None else self._callers.get(cast("Connection", session.sink).id)

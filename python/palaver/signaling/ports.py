@@ -316,9 +316,6 @@ class RoomDirectory(Protocol):
     def closed(self, room: str) -> None:
         """Record that a room of this node has closed, so that its ownership is released."""
 
-    def node_list(self) -> object:
-        """Return an object that stays the same one only as long as `nodes` returns the same URLs."""
-
     def nodes(self, host: str) -> Sequence[str]:
         """Return the WebSocket URLs of other nodes for clients that connected to `host`, best first.
 
@@ -373,6 +370,9 @@ class ClientForwarder(ClusterLosses, Protocol):
 
     def has_successor(self, room: str) -> bool:
         """Return whether another node could take over a room of this node, including one that is about to be opened."""
+
+    def failover_urls(self) -> tuple[str, ...]:
+        """Return the URLs from which `RoomDirectory.nodes` chooses. The result is the same object until they may have changed."""
 
     @property
     def is_recovering(self) -> bool:

@@ -271,9 +271,6 @@ class _Alone:
     def __init__(self) -> None:
         self.others: list[str] = []
 
-    def node_list(self) -> tuple[str, ...]:
-        return tuple(self.others)
-
     def nodes(self, host: str) -> Sequence[str]:
         return self.others
 

@@ -598,11 +598,12 @@ class SessionHandler:
     def _other_nodes(self, message: Message) -> list[str] | None:
         """Return the URLs of other nodes for the client's failover, or None if the client's list is still current."""
         caller = message.caller
-        nodes, caller.node_list = self.directory.nodes(caller.connection.host), self.directory.node_list()
+        nodes = self.directory.nodes(caller.connection.host)
         if not caller.has_outdated_nodes(nodes):
             return None
         if self.forwarding is not None:
             nodes = self.forwarding.sort_by_distance(caller.connection, nodes)
+            caller.checked_urls = self.forwarding.failover_urls()
         caller.nodes = _interned(frozenset(nodes[:MAX_NODES]))
         return list(nodes[:MAX_NODES])
 
