@@ -119,3 +119,13 @@ async def test_damaged_file_is_kept_and_the_node_votes_again(votes, tmp_path, da
         await claim_at_node(tmp_path)
     assert votes.with_name("consensus.sqlite.corrupt-1").read_bytes() == before
     assert "is kept as consensus.sqlite.corrupt-1" in caplog.text
+
+
+async def test_file_with_the_rollback_journal_of_release_0_7_keeps_its_voter(votes, tmp_path):
+    execute(votes, "PRAGMA journal_mode = DELETE")
+    execute(votes, "PRAGMA application_id = 0")
+    record = "SELECT value FROM votes WHERE key = -100"
+    voter = msgspec.msgpack.decode(execute(votes, record)[0][0])["voter"]
+    await claim_at_node(tmp_path)
+    assert list(votes.parent.glob("consensus*")) == [votes], "an orderly stop leaves one file"
+    assert msgspec.msgpack.decode(execute(votes, record)[0][0])["voter"] == voter

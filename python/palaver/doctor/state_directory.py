@@ -101,7 +101,7 @@ def _find_damage(path: Path) -> str | None:
     """Return how a database is damaged. Return None if it is intact, or cannot be read at present."""
     try:
         check_header(path)
-        with open_read_only(path, uses_wal=path.name != CONSENSUS_FILE) as database:
+        with open_read_only(path) as database:
             (state,) = database.execute("PRAGMA integrity_check(1)").fetchone()
     except (OSError, sqlite3.OperationalError):  # a lock, or permissions, which have their own finding
         return None

@@ -33,6 +33,7 @@ from palaver.webhooks.callbacks import ApplicationCallbacks
 
 if TYPE_CHECKING:
     from palaver.media import EmbeddedMediaNode
+    from palaver.sharing.voting.voter_store import Voter
 
 log = logging.getLogger(__name__)
 
@@ -126,6 +127,7 @@ class SignalingNode:
         self.on_restart_needed: Callable[[], None] = lambda: None
         """Function that is called when this node is displaced for good, so that only a new SignalingNode can join again."""
         self._standby: asyncio.Task[None] | None = None
+        self._voter: Voter | None = None
         self.has_left_others = False
         """Whether `close` has disconnected this node from other nodes, so that the admin API no longer covers the cluster."""
         self._drain = parts.drain
@@ -240,7 +242,7 @@ class SignalingNode:
         if self.cluster is not None and self.rooms is not None:
             if self.ports.is_enabled and (gossip := self.settings.cluster).port and not gossip.nats:
                 await check_gossip_port(gossip.host, gossip.port)
-            voter = await asyncio.to_thread(load_voter, self.settings, parts.worker, self.cluster)
+            voter = await self._open_voter(self.cluster)
             await self.cluster.start()
             self.rooms.start(self.cluster, self.plane, self.gateway, parts.admin.handle_request, voter)
             parts.turn.join_cluster()
@@ -256,6 +258,15 @@ class SignalingNode:
             parts.tasks.start(parts.certificates.run(), "certificates")
         if "media" in self.ports.errors:
             self.ports.retry("media", self._start_engine)
+
+    async def _open_voter(self, cluster: Membership) -> Voter:
+        await self._close_voter()
+        self._voter = await asyncio.to_thread(load_voter, self.settings, self._parts.worker, cluster)
+        return self._voter
+
+    async def _close_voter(self) -> None:
+        if self._voter is not None:
+            await asyncio.to_thread(self._voter.close)
 
     async def _replace_twin(self) -> None:
         assert self._parts.gate is not None, "only a node in a cluster has a twin"
@@ -320,7 +331,7 @@ class SignalingNode:
             return
         with self._isolate("vote"):
             worker.first_number = worker.number
-            rooms.router.majority.take_over_vote(await asyncio.to_thread(load_voter, self.settings, worker, cluster))
+            rooms.router.majority.take_over_vote(await self._open_voter(cluster))
 
     async def wait_for_certificate(self) -> None:
         """Return when the gateway has a valid certificate for acme.domain, or at once without this setting.
@@ -464,6 +475,7 @@ class SignalingNode:
             "event delivery": webhooks.stop_deliveries if webhooks else None,
             "application": self.on_close,
             "last write": lambda: await_shielded(self._flush_ledger()) if writer else None,
+            "votes": lambda: await_shielded(self._close_voter()),
             "ledger": lambda: await_shielded(writer.close()) if writer else None,
             "key sets": parts.key_sets.close,
             "join authorizer": parts.join_authorizer.close,

@@ -60,7 +60,7 @@ def check_format(path: Path) -> None:
         elif (supported := DATABASE_VERSIONS.get(path.name)) is None:
             check_document(path, path.read_bytes())
         else:
-            with open_read_only(path, uses_wal=path.name != CONSENSUS_FILE) as database:
+            with open_read_only(path) as database:
                 check_version(path, database.execute("PRAGMA user_version").fetchone()[0], supported)
 
 

@@ -1,14 +1,13 @@
-"""Identity with which a node's machine votes, and the file in which the node keeps its votes."""
+"""Identity with which a node's machine votes, and the choice of the stored votes with which the node starts."""
 
 from __future__ import annotations
 
-import errno
 import hashlib
 import os
 import secrets
 import socket
 import sqlite3
-from contextlib import closing, suppress
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -24,13 +23,12 @@ from palaver.native import HAS_CONSENSUS, RaftReplica
 from palaver.net.outgoing import is_loopback
 from palaver.node.gossip_membership import ADDRESSES_FILE
 from palaver.node.membership import Membership
+from palaver.node.voter_file import VoterFile, check_wal, create_file, read_rows
 from palaver.settings import ClusterSettings, Settings
 from palaver.settings.workers import Worker, machine_directory
-from palaver.sharing.voters import LOG_VERSION
-from palaver.sharing.voting.voter_store import RECORD_ROW, RowChanges, Voter, VoterRecord
-from palaver.storage.database import LOCKED_SECONDS, replacing_database
+from palaver.sharing.voting.voter_store import RECORD_ROW, Voter, VoterRecord
 from palaver.storage.file_owner import explain_file_error
-from palaver.storage.unreadable import check_version, set_aside
+from palaver.storage.unreadable import set_aside
 
 CONSENSUS_FILE: Final = "consensus.sqlite"
 """Name of the file with the node's record and log. It lies beside the node's key, so that both are deleted together."""
@@ -43,7 +41,7 @@ def needs_consensus(cluster: ClusterSettings) -> bool:
 
 
 def load_voter(settings: Settings, worker: Worker | None, cluster: Membership) -> Voter:
-    """Return a node's voter. Must first be called before the membership starts. Raises StartError."""
+    """Return a node's voter, which the caller must close. The first call must precede the membership's start. Raises StartError."""
     is_own_cluster = bool(worker and worker.invitation)
     if needs_consensus(settings.cluster) and not HAS_CONSENSUS:
         raise StartError("the build of the first `make run` forms a cluster only on loopback: run `make setup`")
@@ -68,9 +66,10 @@ def load_voter(settings: Settings, worker: Worker | None, cluster: Membership) -
     path = directory / CONSENSUS_FILE
     try:
         record, rows = _load(path, voter.record)
+        file = VoterFile(path)
     except (OSError, sqlite3.Error) as error:
         raise StartError(f"votes cannot be stored in {path}: {explain_file_error(path, error)}") from error
-    return replace(voter, record=record, rows=rows, write=partial(_write, path))
+    return replace(voter, record=record, rows=rows, write=file.write, close=file.close)
 
 
 def _why_outside(cluster: Membership) -> str | None:
@@ -100,7 +99,8 @@ def _load(path: Path, new: VoterRecord) -> tuple[VoterRecord, dict[int, bytes]]:
     # A view without the newer files is from a release before 0.7, whose nodes were members from their first start.
     has_joined = path.with_name("view").exists() and not path.with_name(ADDRESSES_FILE).exists()
     try:
-        if rows := _read(path):
+        if rows := read_rows(path):
+            check_wal(path)
             record = msgspec.msgpack.decode(rows.get(RECORD_ROW, b""), type=VoterRecord)
             if record.node == new.node:
                 _keep_copy_of_damaged_log(path, record, rows)
@@ -111,7 +111,7 @@ def _load(path: Path, new: VoterRecord) -> tuple[VoterRecord, dict[int, bytes]]:
     except (sqlite3.DatabaseError, msgspec.DecodeError, UnicodeDecodeError) as error:
         set_aside(path, f"{error}, so this node is a new voter")
     record = replace(new, has_joined=has_joined)
-    _create(path, rows := {RECORD_ROW: msgspec.msgpack.encode(record)})
+    create_file(path, rows := {RECORD_ROW: msgspec.msgpack.encode(record)})
     return record, rows
 
 
@@ -122,52 +122,13 @@ def _keep_copy_of_damaged_log(path: Path, record: VoterRecord, rows: dict[int, b
             RaftReplica(record.voter, rows, 0, 0.0)
         except CoreError as error:
             set_aside(path, error)
-            _create(path, rows)
-
-
-def _create(path: Path, rows: RowChanges) -> None:
-    with replacing_database(path) as temporary:
-        _write(temporary, rows)
+            create_file(path, rows)
 
 
 def _copy_record(path: Path, new: VoterRecord) -> VoterRecord:
     """Return the record in another process's file without its voter id, or `new` if the file has no valid record."""
     with suppress(OSError, sqlite3.Error, msgspec.DecodeError, UnicodeDecodeError):
-        record = msgspec.msgpack.decode(_read(path).get(RECORD_ROW, b""), type=VoterRecord)
+        record = msgspec.msgpack.decode(read_rows(path).get(RECORD_ROW, b""), type=VoterRecord)
         if record.node == new.node:
             return replace(record, voter=new.voter)
     return new
-
-
-def _connect(path: Path) -> closing[sqlite3.Connection]:
-    """Open the existing file. Votes are rare, so no connection stays open, and a deleted file is noticed."""
-    return closing(sqlite3.connect(f"{path.as_uri()}?mode=rw", uri=True, isolation_level=None, timeout=LOCKED_SECONDS))
-
-
-def _read(path: Path) -> dict[int, bytes]:
-    """Return all rows. Raises sqlite3.Error, and StartError for the file of a newer release."""
-    if not path.exists():
-        return {}
-    with _connect(path) as database:
-        (version,) = database.execute("PRAGMA user_version").fetchone()  # release 0.7 leaves 0 in files of version 1
-        check_version(path, version, LOG_VERSION)
-        tables = [name for (name,) in database.execute("SELECT name FROM sqlite_master")]
-        if "votes" not in tables:  # SQLite takes an empty file for a database without tables
-            raise sqlite3.DatabaseError("the table of votes is missing")
-        return dict(database.execute("SELECT key, CAST(value AS BLOB) FROM votes"))
-
-
-def _write(path: Path, rows: RowChanges) -> None:
-    """Change rows in one durable transaction. Raises OSError."""
-    deleted = [(key,) for key, value in rows.items() if value is None]
-    changed = [(key, value) for key, value in rows.items() if value is not None]
-    try:
-        with _connect(path) as database, database:
-            database.execute("PRAGMA synchronous=EXTRA")  # also syncs the removal of the journal, which is the commit
-            database.execute("BEGIN IMMEDIATE")
-            database.execute(f"PRAGMA user_version = {LOG_VERSION}")
-            database.execute("CREATE TABLE IF NOT EXISTS votes (key INTEGER PRIMARY KEY, value BLOB NOT NULL)")
-            database.executemany("DELETE FROM votes WHERE key = ?", deleted)
-            database.executemany("REPLACE INTO votes VALUES (?, ?)", changed)
-    except sqlite3.Error as error:
-        raise OSError(errno.EIO, str(error)) from error

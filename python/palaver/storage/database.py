@@ -95,10 +95,10 @@ def check_header(path: Path) -> None:
         raise sqlite3.DatabaseError("the file is empty or truncated")
 
 
-def open_read_only(path: Path, *, uses_wal: bool) -> closing[sqlite3.Connection]:
+def open_read_only(path: Path) -> closing[sqlite3.Connection]:
     """Open a database that a node may be using, without changing it. Raise sqlite3.Error."""
-    # A WAL database without its log has no writer. An ordinary reader would create the log, and leave it behind.
-    is_closed = uses_wal and not os.path.exists(f"{path.resolve()}-wal")
+    # A database without a journal has no writer. An ordinary reader would create a write-ahead log, and leave it behind.
+    is_closed = not any(os.path.exists(f"{path.resolve()}{suffix}") for suffix in ("-wal", "-journal"))
     uri = f"{path.absolute().as_uri()}?mode=ro&immutable={int(is_closed)}"
     return closing(sqlite3.connect(uri, uri=True, timeout=LOCKED_SECONDS))
 

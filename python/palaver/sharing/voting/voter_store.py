@@ -50,6 +50,8 @@ class Voter(Struct, frozen=True, kw_only=True):
     rows: Mapping[int, bytes] = {}
     write: Callable[[RowChanges], object] = lambda rows: None
     """Function that blocks until all rows are on the disk, or changes none and raises OSError."""
+    close: Callable[[], None] = lambda: None
+    """Function that blocks until the file is complete and closed."""
     uses_consensus: bool = True
     """False for a cluster that cannot extend beyond one machine."""
     is_first_worker: bool = True
