@@ -41,7 +41,7 @@ def needs_consensus(cluster: ClusterSettings) -> bool:
 
 
 def load_voter(settings: Settings, worker: Worker | None, cluster: Membership) -> Voter:
-    """Return a node's voter, which the caller must close. The first call must precede the membership's start. Raises StartError."""
+    """Open a node's voter; the caller must close it. The first call must precede the membership's start. Raises StartError."""
     is_own_cluster = bool(worker and worker.invitation)
     if needs_consensus(settings.cluster) and not HAS_CONSENSUS:
         raise StartError("the build of the first `make run` forms a cluster only on loopback: run `make setup`")
