@@ -196,7 +196,15 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }} reaches no majority of its cluster, and grants no leases"
-          runbook: "`palaver doctor` names the missing machines. Start them or repair the network. Remove a machine that has ended for good with `palaver force-leave`."
+          runbook: "`palaver doctor` names the missing voters, the cause (network, disk, ticket or clock) and the remedy. Remove only a machine that has ended for good with `palaver force-leave`."
+
+      - alert: PalaverVoteLost
+        expr: palaver_node_attention{kind="voters"} == 1
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.instance }} misses the vote of a machine, so the next failure may cost the majority"
+          runbook: "`palaver doctor` names the machine, the cause (network, disk, ticket or clock) and the remedy. Stop no other node until the vote is back."
 
       - alert: PalaverAlone
         expr: palaver_cluster_alone == 1

@@ -17,6 +17,7 @@ tests:
       - {series: 'palaver_node_attention{job="palaver", instance="well", kind="name"}', values: "0x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="well", kind="app"}', values: "0x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="well", kind="majority"}', values: "0x90"}
+      - {series: 'palaver_node_attention{job="palaver", instance="well", kind="voters"}', values: "0x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="well", kind="media"}', values: "0x90"}
       - {series: 'palaver_media_moves_total{job="palaver", instance="well"}', values: "0x84 3x5"}
       - {series: 'palaver_node_attention{job="palaver", instance="well", kind="connectivity"}', values: "0x90"}
@@ -62,6 +63,7 @@ tests:
       - {series: 'palaver_node_attention{job="palaver", instance="ill", kind="name"}', values: "1x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="ill", kind="app"}', values: "1x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="ill", kind="majority"}', values: "1x90"}
+      - {series: 'palaver_node_attention{job="palaver", instance="ill", kind="voters"}', values: "1x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="ill", kind="joins"}', values: "1x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="ill", kind="media"}', values: "1x90"}
       - {series: 'palaver_media_moves_total{job="palaver", instance="ill"}', values: "0+2x90"}
@@ -130,6 +132,7 @@ tests:
           - {labels: '{alertname="PalaverBlind"}', value: 1}
           - {labels: '{alertname="PalaverParted"}', value: 1}
           - {labels: '{alertname="PalaverNoMajority"}', value: 1}
+          - {labels: '{alertname="PalaverVoteLost"}', value: 1}
           - {labels: '{alertname="PalaverAlone"}', value: 1}
           - {labels: '{alertname="PalaverClockWrong"}', value: 1}
           - {labels: '{alertname="PalaverSameName"}', value: 1}

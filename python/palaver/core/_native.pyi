@@ -2482,13 +2482,13 @@ class RaftReplica:
         list[tuple[int, bytes]],
         list[tuple[int, bytes | None]] | None,
         list[tuple[int, bool]],
-        tuple[int, list[dict[int, str]], int, bool] | None,
+        tuple[int, list[dict[int, str]], int, bool, int] | None,
         float,
     ]:
         """Return messages to send, a batch of rows to write, results by ticket, a changed status, and the time of the next call.
 
-        The status has the term as leader or 0, the groups of voters, their index in the log, and whether they are committed.
-        Raise CoreError if the replica has stopped for good.
+        The status has the term as leader or 0, the groups of voters, their index in the log, whether they are committed, and the
+        latest term. Raise CoreError if the log must be discarded.
         """
     def set_linked(self, peer: int, is_linked: bool) -> None:
         """Report that the link with another replica has begun or ended."""
@@ -2498,8 +2498,8 @@ class RaftReplica:
         """Report that the oldest unconfirmed batch of rows is on the disk."""
     def initialize(self, voters: dict[int, str]) -> None:
         """Begin an empty log with its first voters, and start an election."""
-    def campaign(self) -> None:
-        """Start an election, if a majority would vote for this replica."""
+    def campaign(self, after_term: int | None = None) -> None:
+        """Start an election, if a majority would vote for this replica. First skip all terms up to ``after_term``."""
     def transfer_leadership(self, successor: int) -> None:
         """Ask another voter to become the leader."""
     def confirm(self, ticket: int, term: int) -> None:

@@ -37,14 +37,14 @@ async def check_majority(target: CheckTarget) -> list[Finding]:
     if target.running is None or not target.settings.cluster.enabled:
         return []
     view = await run_in_daemon_thread(target.running.query, "/v1/cluster")
-    if not view.get("leader"):  # the node reports a lost majority itself
-        return []
+    if not view.get("leader") or any(map(target.running.has_issue, ("voters", "majority"))):
+        return []  # the node reports the cause itself
     voters, missing = view["voters"], view.get("missingVoters")
     effect = "refuses all clients" if target.settings.rooms.partition == "refuse" else "grants no leases"
     if missing:
         message = (
-            f"{len(missing)} of {len(voters)} voters cannot be reached ({', '.join(missing)}), and without a majority the "
-            f"cluster {effect}: start or replace the missing machines, or lower cluster.expected_machines at all nodes"
+            f"{len(missing)} of {len(voters)} voters do not vote ({', '.join(missing)}), and without a majority the "
+            f"cluster {effect}: run this command again in 20 s for the cause, or now on those machines"
         )
         return [warning(message)]
     if len(voters) == 1 and view["members"] - len(view["unreachable"]) > target.settings.gateway.workers:

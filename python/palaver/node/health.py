@@ -53,6 +53,7 @@ ISSUE_RULES: Final[dict[str, HealthIssuePolicy]] = {
     "alone": HealthIssuePolicy(),
     "parted": HealthIssuePolicy(refuses_clients=True),
     "majority": HealthIssuePolicy(report_after_seconds=2, log_after_seconds=10),
+    "voters": HealthIssuePolicy(report_after_seconds=15),
     "name": HealthIssuePolicy(report_after_seconds=30),
     "app": HealthIssuePolicy(log_after_seconds=10),
     "release": HealthIssuePolicy(log_after_seconds=0),

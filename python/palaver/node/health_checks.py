@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 import time
 import zlib
 from collections.abc import Iterable, Iterator
@@ -10,10 +9,11 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final
 
 from palaver.links.identity_query import TwinReplacement
-from palaver.node.cluster_rooms import RoomRouterDriver, may_link
+from palaver.node.cluster_rooms import may_link
 from palaver.node.connection_checks import check_peer_connections, check_sfu_connections
 from palaver.node.expiry import find_expiries
 from palaver.node.health import HealthIssue
+from palaver.node.voter_health import advise_on_votes, check_votes
 from palaver.observe.load import Resource
 from palaver.records.record_kinds import kind_named
 from palaver.settings.addresses import redacted_source
@@ -79,7 +79,7 @@ def check_gate(node: NodeParts) -> Iterator[HealthIssue]:
             "start them with this release (docs/upgrading.md)"
         )
     elif majority and majority.is_minority and majority.missing_names:
-        advice = _majority_issue(node.rooms).advice.removeprefix(f"{closure.cause}; ")
+        advice = f"{majority.why_no_majority()}; {advise_on_votes(node, majority)}".removeprefix(f"{closure.cause}; ")
     elif cluster.nats:
         advice = (
             "start a server of cluster.nats and the other machines, or correct this node's credentials or the network"
@@ -202,7 +202,7 @@ def check_expiries(node: NodeParts) -> Iterator[HealthIssue]:
             yield HealthIssue("certificate", summary, expiry.advice, subject=setting, may_wait=expiry.timestamp > now)
 
 
-def check_cluster(node: NodeParts) -> Iterator[HealthIssue]:  # noqa: PLR0912
+def check_cluster(node: NodeParts) -> Iterator[HealthIssue]:
     cluster, rooms = node.cluster, node.rooms
     if cluster is None or rooms is None:
         return
@@ -217,10 +217,8 @@ def check_cluster(node: NodeParts) -> Iterator[HealthIssue]:  # noqa: PLR0912
     if why_alone is not None and has_joined:
         advice = "check that other nodes run and are reachable from this one (palaver reachability); leases need them"
         yield HealthIssue("alone", why_alone, advice)
-    if has_joined and rooms.router.majority.is_minority:
-        issue = _majority_issue(rooms)
-        if why_alone is None or issue.kind == "parted" or rooms.router.majority.voter_names:
-            yield issue
+    if rooms.has_started:
+        yield from check_votes(node, rooms.router, is_alone=why_alone is not None)
     if rooms.has_started and (skew := rooms.router.clock_skew):
         summary = (
             f"the clock of this node is {abs(skew):.0f} s {'ahead of' if skew > 0 else 'behind'} those of other nodes"
@@ -253,26 +251,6 @@ def check_cluster(node: NodeParts) -> Iterator[HealthIssue]:  # noqa: PLR0912
                 "rooms are unreachable"
             )
             yield HealthIssue("links", "there is no link to some members of the cluster", advice)
-
-
-def _majority_issue(rooms: RoomRouterDriver) -> HealthIssue:
-    majority = rooms.router.majority
-    cure = "start the other nodes, or repair the network"
-    if majority.voter.why_outside():
-        cure = "restart it to join again"
-    elif missing := majority.missing_names:
-        cure = (
-            "repair the network between the nodes, or start the missing ones; only if those have stopped, run "
-            f"`palaver force-leave {shlex.join(dict.fromkeys(missing))}` here, because a removed machine that still runs "
-            "may grant the same leases"
-        )
-    elif majority.consensus.awaits_other_machine:
-        cure += "; to run alone, restart this node with cluster.expected_machines = 1"
-    advice = f"{majority.why_no_majority()}; {cure}"
-    if rooms.router.ownership.is_cut_off:
-        summary = "the node reaches no majority of its cluster, and refuses clients because rooms.partition is refuse"
-        return HealthIssue("parted", summary, advice)
-    return HealthIssue("majority", "the node reaches no majority of its cluster, and grants no leases", advice)
 
 
 def _release_issue(member: Member) -> HealthIssue:

@@ -634,6 +634,9 @@ class DeferredRoomRouter:
     def why_no_majority(self) -> str:
         return "" if self.router is None else self.router.majority.why_no_majority()
 
+    def why_no_grants(self) -> str:
+        return "" if self.router is None else self.router.majority.why_no_grants()
+
     def vote(self, request: LeaseRequest, on_result: VoteCallback | None) -> None:
         assert self.router is not None, "rooms are only opened after `start`"
         if on_result is None:

@@ -13,6 +13,8 @@ LOG_VERSION: Final = 1
 """Version of the encoding of the voters' log, on the disk and in messages. The encoding follows the types of openraft."""
 FOUNDING_INDEX: Final = -1
 """Index of a founder's list, which no leader has committed yet."""
+LINEAGE_BITS: Final = 32
+"""Number of low bits of a voter id that a machine keeps when it discards its log."""
 
 Group = dict[int, str]
 """Names of machines by voter id."""
@@ -43,10 +45,15 @@ class VoterList(Struct, frozen=True, array_like=True):
 
 
 class Candidate(NamedTuple):
-    """Machine that can vote, and is not about to stop."""
+    """Machine that can store votes, and is not about to stop."""
 
     name: str
     zone: str
+
+
+def lineage_of(voter: int) -> int:
+    """Return the part of a voter id that is the same in a state directory and all its backups. An empty disk gets another."""
+    return voter % (1 << LINEAGE_BITS)
 
 
 def merge_groups(groups: Iterable[Group]) -> Group:

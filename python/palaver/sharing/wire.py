@@ -254,6 +254,12 @@ class ConsensusStatus(Message, frozen=True):
     is_leaving: bool
     doubtful_seconds: float = 0.0
     """Time for which a lease may still run that the log lacks."""
+    log_state: str = ""
+    """One of "empty", "stored" (its process has seen no leader yet) and "confirmed". Unset without a log, and in release 0.7."""
+    disk_problem: str = ""
+    """Reason why the sender cannot store votes in time. The sender still answers heartbeats."""
+    write_seconds: float = 0.0
+    """Duration of the sender's last write, in whole tenths of a second. Only sent during an election."""
 
 
 class RaftMessage(Message, frozen=True):

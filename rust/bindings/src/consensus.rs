@@ -11,7 +11,7 @@ use pyo3::prelude::*;
 use crate::error::CoreError;
 use crate::lock::GilAwareMutex;
 
-type Status = (u64, Vec<Voters>, u64, bool);
+type Status = (u64, Vec<Voters>, u64, bool, u64);
 type Output = (Vec<(VoterId, Vec<u8>)>, Option<Vec<Row>>, Vec<(u64, bool)>, Option<Status>, f64);
 
 /// Raft node that does no I/O.
@@ -28,7 +28,9 @@ impl RaftReplica {
 
     fn poll(&self, py: Python<'_>, now: f64) -> PyResult<Output> {
         let output = run_at(now, |now| self.0.lock(py).poll(now))?;
-        let status = output.status.map(|status| (status.leader_term, status.groups, status.index, status.is_committed));
+        let status = output
+            .status
+            .map(|status| (status.leader_term, status.groups, status.index, status.is_committed, status.term));
         let deadline = output.deadline.map_or(f64::INFINITY, |deadline| deadline.as_secs_f64());
         Ok((output.messages, output.batch, output.results, status, deadline))
     }
@@ -49,8 +51,9 @@ impl RaftReplica {
         self.0.lock(py).initialize(voters);
     }
 
-    fn campaign(&self, py: Python<'_>) {
-        self.0.lock(py).campaign();
+    #[pyo3(signature = (after_term=None))]
+    fn campaign(&self, py: Python<'_>, after_term: Option<u64>) {
+        self.0.lock(py).campaign(after_term);
     }
 
     fn transfer_leadership(&self, py: Python<'_>, successor: VoterId) {
@@ -74,7 +77,7 @@ impl RaftReplica {
     }
 }
 
-/// Run openraft, and raise its failure as CoreError. A log that contradicts the leader's can fail one of its assertions.
+/// Run openraft, and raise its failure or panic as CoreError.
 fn run_at<T>(now: f64, step: impl FnOnce(Duration) -> Result<T, String>) -> PyResult<T> {
     let now = Duration::try_from_secs_f64(now).map_err(|error| PyValueError::new_err(error.to_string()))?;
     let result = catch_unwind(AssertUnwindSafe(|| step(now)))

@@ -29,6 +29,19 @@ enum Request {
     Transfer(TransferLeaderRequest<Types>),
 }
 
+impl Request {
+    fn compare_with(&self, storage: &Storage) {
+        match self {
+            Self::Append(request) => {
+                let entries = request.entries.iter().map(|entry| entry.log_id);
+                storage.compare(&request.vote, entries.chain(request.prev_log_id).chain(request.leader_commit));
+            }
+            Self::Snapshot(vote, state) => storage.compare(vote, state.meta.last_log_id),
+            Self::PreVote(_) | Self::Vote(_) | Self::Transfer(_) => {}
+        }
+    }
+}
+
 /// Serializable form of `AppendResult`. The log is short, so the leader needs no hint at where a conflict begins.
 #[derive(Serialize, Deserialize)]
 enum AppendReply {
@@ -94,9 +107,13 @@ impl Network {
     }
 
     /// Answer a request, or complete a call. Skip a message that only a later release knows.
-    pub(crate) async fn receive(self, raft: Raft<Types, Storage>, sender: VoterId, message: Vec<u8>) {
+    pub(crate) async fn receive(self, raft: Raft<Types, Storage>, storage: Storage, sender: VoterId, message: Vec<u8>) {
         match serde_json::from_slice(&message) {
             Ok(Message::Request(number, request)) => {
+                request.compare_with(&storage);
+                if storage.is_contradicted() {
+                    return;
+                }
                 let reply = Message::Reply(number, answer(&raft, request).await.unwrap_or_default());
                 lock(&self.0).outgoing.push((sender, encode(&reply)));
             }

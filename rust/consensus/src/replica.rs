@@ -5,8 +5,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
+use openraft::raft::VoteRequest;
 use openraft::raft::linearizable_read::LinearizerOption;
-use openraft::{ChangeMembers, Config, ServerState, SnapshotPolicy, StepDownPolicy};
+use openraft::{ChangeMembers, Config, ServerState, SnapshotPolicy, StepDownPolicy, Vote};
 use tokio::sync::oneshot;
 
 use crate::executor::Executor;
@@ -23,6 +24,8 @@ const LEADER_LEASE_MS: u64 = 1_000;
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(2);
 /// Number of log entries after which a snapshot replaces them.
 const SNAPSHOT_ENTRIES: u64 = 500;
+/// Id that no voter has. A vote for this id only raises the term.
+const NO_VOTER: VoterId = 0;
 
 /// Role of a replica, and the latest voters in its log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -35,6 +38,8 @@ pub struct Status {
     pub index: u64,
     /// Whether that entry is known to be committed.
     pub is_committed: bool,
+    /// Latest term that this replica knows, or 0.
+    pub term: u64,
 }
 
 /// Work that a replica has for its caller.
@@ -54,9 +59,9 @@ pub struct Output {
 
 /// Raft node without threads, sockets, files or a clock.
 ///
-/// The caller must call [`poll`](Self::poll) after any other method. If a batch cannot be written, it must drop the replica, which
-/// then has promised nothing that the disk lacks. An idle replica sends no heartbeats: the caller detects a lost leader, and calls
-/// [`campaign`](Self::campaign). Safety does not depend on when it does.
+/// The caller must call [`poll`](Self::poll) after any other method. It must repeat a batch that cannot be written. The replica
+/// answers heartbeats meanwhile, but promises nothing that the disk lacks. An idle replica sends no heartbeats: the caller detects a
+/// lost leader, and calls [`campaign`](Self::campaign). Safety does not depend on when it does.
 pub struct Replica {
     raft: Raft,
     storage: Storage,
@@ -70,6 +75,9 @@ impl Replica {
     /// Start from the rows on the disk, or fail if they are damaged. A random `seed` tells replies from those to an earlier replica.
     pub fn open(id: VoterId, rows: &BTreeMap<i64, Vec<u8>>, seed: u64, now: Duration) -> Result<Self, String> {
         let storage = Storage::load(rows).map_err(|error| error.to_string())?;
+        if storage.has_hole() {
+            return Err("the log has a hole".into());
+        }
         let (network, executor) = (Network::new(seed), Executor::default());
         let starting = Box::pin(Raft::new(id, Arc::new(config()), network.clone(), storage.clone(), storage.clone()));
         let (sender, mut started) = oneshot::channel();
@@ -80,7 +88,7 @@ impl Replica {
         Ok(Self { raft, storage, network, results: Arc::default(), reported: Status::default(), executor })
     }
 
-    /// Run until nothing more can be done at the monotonic time `now`. Fail if openraft has stopped for good.
+    /// Run until nothing more can be done at the monotonic time `now`. Fail if the log must be discarded.
     pub fn poll(&mut self, now: Duration) -> Result<Output, String> {
         self.executor.run(Instant::ORIGIN + now);
         let status = self.status()?;
@@ -95,13 +103,21 @@ impl Replica {
     }
 
     fn status(&self) -> Result<Status, String> {
+        if self.storage.is_contradicted() {
+            return Err("the leader lacks committed entries, as after a restore from backups".into());
+        }
         let receiver = self.raft.metrics();
         let metrics = receiver.borrow_watched();
         metrics.running_state.as_ref().map_err(ToString::to_string)?;
         let membership = &metrics.membership_config;
         let with_name = |id: &VoterId| (*id, membership.get_node(id).cloned().unwrap_or_default());
+        // openraft updates no metrics while it waits for a vote to be written.
+        let vote = self.storage.vote();
+        let is_leader =
+            metrics.state == ServerState::Leader && vote.is_some_and(|vote| vote.leader_id == metrics.vote.leader_id);
         Ok(Status {
-            leader_term: if metrics.state == ServerState::Leader { metrics.current_term } else { 0 },
+            leader_term: if is_leader { metrics.current_term } else { 0 },
+            term: vote.map_or(0, |vote| vote.leader_id.term),
             groups: membership.get_joint_config().iter().map(|ids| ids.iter().map(with_name).collect()).collect(),
             index: membership.log_id().map_or(0, |id| id.index),
             is_committed: membership.log_id().is_some() && metrics.last_applied >= *membership.log_id(),
@@ -122,7 +138,7 @@ impl Replica {
 
     /// Handle a message of another replica.
     pub fn receive(&self, sender: VoterId, message: Vec<u8>) {
-        self.executor.spawn(self.network.clone().receive(self.raft.clone(), sender, message));
+        self.executor.spawn(self.network.clone().receive(self.raft.clone(), self.storage.clone(), sender, message));
     }
 
     /// Report that the oldest unconfirmed batch is on the disk.
@@ -137,10 +153,18 @@ impl Replica {
         self.executor.spawn(async move { drop(raft.initialize(voters).await) });
     }
 
-    /// Start an election, if a majority would vote for this replica.
-    pub fn campaign(&self) {
-        let raft = self.raft.clone();
-        self.executor.spawn(async move { drop(raft.trigger().elect(true).await) });
+    /// Start an election, if a majority would vote for this replica. With `after_term`, first skip all terms up to that one.
+    pub fn campaign(&self, after_term: Option<u64>) {
+        let (raft, storage) = (self.raft.clone(), self.storage.clone());
+        self.executor.spawn(async move {
+            if let Some(term) = after_term {
+                let request = VoteRequest::new(Vote::new(term, NO_VOTER), storage.last_log_id());
+                if !raft.vote(request).await.is_ok_and(|response| response.vote_granted) {
+                    return;
+                }
+            }
+            drop(raft.trigger().elect(true).await);
+        });
     }
 
     /// Ask another voter to become the leader. This replica refuses all further operations of its term.
@@ -216,7 +240,7 @@ fn config() -> Config {
         snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_ENTRIES),
         max_in_snapshot_log_to_keep: SNAPSHOT_ENTRIES / 10,
         removed_leader_step_down: StepDownPolicy::After(0),
-        // Operators restore backups. docs/internals/leases.md explains why a lease still has one holder.
+        // A restored follower gets the rest of the log again. `Storage::compare` finds one with another history.
         allow_log_reversion: Some(true),
         ..Config::default()
     }

@@ -62,6 +62,10 @@ struct Contents {
     entries: BTreeMap<u64, EntryOf<Types>>,
     snapshot: Option<MapState>,
     map: MapState,
+    /// Latest entry that this process knows to be committed. The map may not have it yet.
+    committed: Option<LogIdOf<Types>>,
+    /// Whether a leader has contradicted a committed entry.
+    is_contradicted: bool,
     /// Rows that the caller has not taken yet, and the callbacks that wait for these rows.
     unwritten: (Vec<Row>, Vec<OnWritten>),
     /// Callbacks of each batch that the caller is writing, oldest first.
@@ -112,6 +116,39 @@ impl Storage {
         lock(&self.0).map.values.clone()
     }
 
+    /// Return the latest vote, which may not be on the disk yet.
+    pub(crate) fn vote(&self) -> Option<VoteOf<Types>> {
+        lock(&self.0).vote
+    }
+
+    pub(crate) fn last_log_id(&self) -> Option<LogIdOf<Types>> {
+        let contents = lock(&self.0);
+        contents.entries.values().next_back().map(|entry| entry.log_id).or(contents.purged)
+    }
+
+    /// Return whether entries are missing between others, which release 0.7 could cause after a restore.
+    pub(crate) fn has_hole(&self) -> bool {
+        let contents = lock(&self.0);
+        let first = contents.purged.map_or(0, |id| id.index + 1);
+        contents.entries.keys().zip(first..).any(|(index, expected)| *index != expected)
+    }
+
+    /// Note a contradiction if a current leader has an entry that cannot be in one log with the committed ones.
+    ///
+    /// openraft assumes that every leader has all committed entries, which is false once voters were restored from backups.
+    pub(crate) fn compare(&self, leader: &VoteOf<Types>, ids: impl IntoIterator<Item = LogIdOf<Types>>) {
+        let mut contents = lock(&self.0);
+        let Some(committed) = contents.committed.max(contents.map.meta.last_log_id) else { return };
+        if Some(leader) >= contents.vote.as_ref() {
+            // Within one log, ids have the same order as their indexes.
+            contents.is_contradicted |= ids.into_iter().any(|id| id.cmp(&committed) != id.index.cmp(&committed.index));
+        }
+    }
+
+    pub(crate) fn is_contradicted(&self) -> bool {
+        lock(&self.0).is_contradicted
+    }
+
     /// Return the next batch of rows, if there is one. Each batch needs one call of `confirm_batch`.
     pub(crate) fn take_batch(&self) -> Option<Vec<Row>> {
         let mut contents = lock(&self.0);
@@ -145,7 +182,7 @@ impl RaftLogReader<Types> for Storage {
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<VoteOf<Types>>> {
-        Ok(lock(&self.0).vote)
+        Ok(self.vote())
     }
 }
 
@@ -153,9 +190,13 @@ impl RaftLogStorage<Types> for Storage {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> io::Result<LogState<Types>> {
-        let contents = lock(&self.0);
-        let last = contents.entries.values().next_back().map(|entry| entry.log_id);
-        Ok(LogState { last_purged_log_id: contents.purged, last_log_id: last.or(contents.purged) })
+        let last_log_id = self.last_log_id();
+        Ok(LogState { last_purged_log_id: lock(&self.0).purged, last_log_id })
+    }
+
+    async fn save_committed(&mut self, committed: Option<LogIdOf<Types>>) -> io::Result<()> {
+        lock(&self.0).committed = committed;
+        Ok(())
     }
 
     async fn get_log_reader(&mut self) -> Self {

@@ -2,14 +2,59 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from itertools import pairwise
 
-from harness.simulation.nodes import Cluster
+from harness.simulation.nodes import Cluster, Node
+from harness.simulation.simulated_media import VirtualFuture
 from palaver.features.leases.reservations import MAX_HOLD_SECONDS, LeaseRequest
 from palaver.sharing.voting.majority import Majority
 
 NOTICE_SECONDS = 2.5
 """Time in which all nodes notice a partition or its end, in seconds."""
+
+
+class SlowDisk:
+    """DiskWriter whose writes take effect after the time in `AgingCluster.sync_seconds`."""
+
+    def __init__(self, cluster: AgingCluster, name: str) -> None:
+        self._cluster, self._name = cluster, name
+
+    def start(self, write: Callable[[], object], done: Callable[[BaseException | None], None]) -> None:
+        cluster, began_at = self._cluster, self._cluster.now
+
+        def finish() -> None:
+            if (remaining := began_at + cluster.sync_seconds.get(self._name, 0) - cluster.now) > 1e-6:
+                cluster.clock.later(min(remaining, 0.25), finish)
+                return
+            try:
+                write()
+            except OSError as error:
+                done(error)
+            else:
+                done(None)
+
+        cluster.clock.later(0, finish)
+
+    def new_future(self) -> VirtualFuture:
+        return VirtualFuture(self._cluster.clock.later)
+
+
+class AgingCluster(Cluster):
+    """Cluster with varying delays, whose disks can become slow or hang."""
+
+    delay = (0.001, 0.03)
+
+    def __init__(self, *names: str, **options) -> None:
+        self.sync_seconds: dict[str, float] = {}
+        """Duration of a write, by the node's name. Infinity is a hanging disk."""
+        super().__init__(*names, **options)
+        self.advance(1)
+
+    def start(self, name: str) -> Node:
+        node = super().start(name)
+        node.plane.writes.writer = SlowDisk(self, name)
+        return node
 
 
 def expecting(machines: int, base: type[Cluster] = Cluster) -> type[Cluster]:
@@ -61,6 +106,14 @@ def stop_orderly(cluster: Cluster, *names: str) -> None:
         cluster.kill(name)
 
 
+def use_leases(cluster: Cluster, count: int) -> None:
+    """Add entries to the log, if there is a leader."""
+    for _ in range(count):
+        node = cluster.nodes[cluster.others()[0]]
+        node.router.majority.notify(LeaseRequest("grant", "other", "lease", "holder", int(node.plane.wall() * 1e6)))
+        cluster.advance(cluster.delay[1] * 2 + 0.001)
+
+
 class Claimant:
     """Client that keeps claiming one lease at its node, as if that node owned the room, and follows the rules for holders."""
 
@@ -69,6 +122,8 @@ class Claimant:
         self.holds: dict[int, tuple[float, float]] = {}
         """Beginning and end of each hold, by fencing number."""
         self._number = self._highest = 0
+        self._waits_at: Node | None = None
+        """Process at which a claim for a new number waits."""
         self._claim()
 
     @property
@@ -78,16 +133,20 @@ class Claimant:
     def _claim(self) -> None:
         cluster, node, sent_at = self._cluster, self._cluster.nodes[self.node], self._cluster.now
         cluster.clock.later(1.0, self._claim)
-        if not node.runs:
-            return
         is_renewal = self.is_holder
+        if not node.runs or self._waits_at is node:
+            return
         if not is_renewal:
+            self._waits_at = node
             self._number = max(self._highest + 1, int(node.plane.wall() * 1e6))
         number, holder = self._number, f"{self.node} {self._number}"
 
         def finish(is_won: bool, highest: int) -> None:
             self._highest = max(self._highest, highest)
-            if is_won and node.runs and number == self._number and is_renewal == self.is_holder:
+            if number == self._number and not is_renewal:
+                self._waits_at = None
+            is_in_time = cluster.now < sent_at + MAX_HOLD_SECONDS
+            if is_won and node.runs and number == self._number and is_renewal == self.is_holder and is_in_time:
                 self.holds[number] = self.holds.get(number, [cluster.now])[0], sent_at + MAX_HOLD_SECONDS
 
         request = LeaseRequest(

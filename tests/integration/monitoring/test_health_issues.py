@@ -73,6 +73,7 @@ ALERTS = {
     "alone": "PalaverAlone",
     "parted": "PalaverNotReady",
     "majority": "PalaverNoMajority",
+    "voters": "PalaverVoteLost",
     "name": "PalaverSameName",
     "app": "PalaverAppDiffers",
     "members": "PalaverUnreachable",
@@ -365,8 +366,8 @@ def nats(directory: Path) -> Scene:
 
 
 @asynccontextmanager
-async def bereaved(directory: Path, count: int, **parts: Any) -> AsyncIterator[RunningNode]:
-    """A node that has seen so many others killed."""
+async def bereaved(directory: Path, count: int, spared: int = 0, **parts: Any) -> AsyncIterator[RunningNode]:
+    """A node with `count` members, of which all but `spared` were killed."""
     async with watched(cluster={"enabled": True}, **parts) as node:
         cluster = node.node.cluster
         assert cluster is not None
@@ -378,8 +379,12 @@ async def bereaved(directory: Path, count: int, **parts: Any) -> AsyncIterator[R
                 other = serving_process(place, "", "--join", cluster.address, "--gossip-port", "0")
                 others.append(await asyncio.to_thread(stack.enter_context, other))
             await wait_until(lambda: len(node.node.rooms.statuses()) > count and node.node.rooms.is_formed)
-            kill_together(others)
-        yield node
+            kill_together(others[spared:])
+            yield node
+
+
+def voters(directory: Path) -> Scene:
+    return bereaved(directory, 2, spared=1)
 
 
 def members(directory: Path) -> Scene:

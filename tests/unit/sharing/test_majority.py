@@ -266,7 +266,7 @@ def test_a_failed_write_is_a_failed_vote() -> None:
     cluster.full_disks = {*cluster.others(first := leader(cluster))}
     claimant = Claimant(cluster, first)
     cluster.advance(5)
-    assert (claimant.holds, majority(cluster)) == ({}, set())
+    assert (claimant.holds, majority_at(cluster, first).missing_names) == ({}, sorted(cluster.full_disks))
     cluster.full_disks.pop()
     cluster.advance(10)
     assert claimant.is_holder

@@ -40,6 +40,9 @@ class LeaseVoters(Protocol):
     def why_no_majority(self) -> str:
         """Return why this node cannot win a vote on a lease, or an empty string if it reaches a majority of its cluster."""
 
+    def why_no_grants(self) -> str:
+        """Return why no new lease can be granted, or an empty string. Unlike a renewal, a grant also needs the voters' disks."""
+
     def vote(self, request: LeaseRequest, on_result: Callable[[bool, int], None] | None) -> None:
         """Send the cluster's majority a request that this node has applied to its own reservations.
 
@@ -86,6 +89,7 @@ class LeaseHandler:
                 room.part(RoomLeases).end(name, "expired")
                 room.deliver()
                 continue
+            self._require_disks(request)
             if (room.id, name) not in self._voting and reservations.apply(request):
                 is_granted = False
                 try:
@@ -102,9 +106,14 @@ class LeaseHandler:
                     leases.expire()
                     return ClaimResult(number)
             if sessions.now() > message.now + MAX_WAIT_SECONDS:
+                self._require_disks(request)
                 cause = "the cluster has not confirmed the lease in time, or has reserved it for another holder"
                 raise ProtocolError("unavailable", cause, after_ms=RETRY_MS)
             yield partial(sessions.timers.call_at, sessions.now() + PAUSE_SECONDS, room=room.id)
+
+    def _require_disks(self, request: LeaseRequest) -> None:
+        if request.kind == "grant" and self._cluster is not None and (cause := self._cluster.why_no_grants()):
+            raise ProtocolError("unavailable", f"{cause} (palaver doctor)", after_ms=RETRY_MS)
 
     def _next_number(self, room: Room, name: str) -> int:
         """Return a new fencing token. The time in microseconds keeps the tokens rising after all nodes have forgotten them."""
@@ -118,7 +127,7 @@ class LeaseHandler:
         if actor.session.sink is not message.caller.connection:
             raise ProtocolError("unavailable", "the socket has closed; repeat the request on the next one")
         if self._cluster is not None and (cause := self._cluster.why_no_majority()):
-            advice = "leases need a majority: repair the network or start the missing nodes (palaver doctor)"
+            advice = "leases need a majority: repair or start the missing nodes, as `palaver doctor` advises"
             raise ProtocolError("unavailable", f"{cause}; {advice}", after_ms=RETRY_MS)
         lease = held_leases(room).get(params.name)
         if params.number is not None and lease != Lease(actor.peer, params.number):

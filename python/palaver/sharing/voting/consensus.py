@@ -17,6 +17,7 @@ from palaver.sharing import wire
 from palaver.sharing.roster import NodeRoster
 from palaver.sharing.voters import (
     FOUNDING_INDEX,
+    LINEAGE_BITS,
     LOG_VERSION,
     Candidate,
     ClusterId,
@@ -24,10 +25,11 @@ from palaver.sharing.voters import (
     VoterList,
     choose_voters,
     is_majority,
+    lineage_of,
     merge_groups,
 )
 from palaver.sharing.voting.raft_log import RaftLog
-from palaver.sharing.voting.voter_store import Voter, VoterStore
+from palaver.sharing.voting.voter_store import RECORD_ROW, Voter, VoterStore
 
 log = logging.getLogger(__name__)
 
@@ -60,14 +62,15 @@ class Consensus:
         self.statuses: dict[NodeIncarnation, wire.ConsensusStatus] = {}
         """Latest statuses of the linked members."""
         self.present: dict[int, wire.ConsensusStatus] = {}
-        """Statuses of the machines that can vote in this cluster, including this one, by voter id."""
+        """Statuses of the machines that have a voter id in this cluster, including this one, by voter id."""
         self.leader: NodeIncarnation | None = None
-        self.leader_id = 0
+        self.leader_id = self.leader_term = 0
         self.is_leaving = False
         self.has_met_other_machine = False
         self.doubtful_until = -math.inf
         """Time until which a lease may run that the log lacks, because a voter may have started from a backup."""
-        self._leaderless_since = self.clock()
+        self.leaderless_since = self.clock()
+        self._has_seen_leader = False
         self._machine_voter = 0
         """Voter id that this machine's first worker has announced last."""
         self._announced: wire.ConsensusStatus | None = None
@@ -102,12 +105,43 @@ class Consensus:
 
     @property
     def missing(self) -> Group:
+        """Voters that answer no heartbeats."""
         return {voter: name for voter, name in self.voters.items() if voter not in self.present}
 
     @property
+    def retired(self) -> set[int]:
+        """Missing voters whose machines are linked under another id, because they have discarded or restored their logs."""
+        lineages = set(map(lineage_of, self.present))
+        return {voter for voter in self.missing if lineage_of(voter) in lineages}
+
+    @property
+    def writable(self) -> set[int]:
+        """Voter ids of the linked machines whose disks work."""
+        return {voter for voter, status in self.present.items() if not status.disk_problem}
+
+    @property
+    def can_write(self) -> bool:
+        """Whether enough disks work for a grant, an election, or a change of the voters."""
+        return is_majority(self.writable, self.groups)
+
+    @property
+    def write_seconds(self) -> float:
+        """Duration of a write at the slowest working disk, which sets the pace of an election."""
+        return max((self.present[voter].write_seconds for voter in self.writable), default=0.0)
+
+    @property
     def candidates(self) -> dict[int, Candidate]:
-        staying = (status for status in self.present.values() if not status.is_leaving)
-        return {status.voter: Candidate(status.name, status.zone) for status in staying}
+        able = (status for status in self.present.values() if not (status.is_leaving or status.disk_problem))
+        return {status.voter: Candidate(status.name, status.zone) for status in able}
+
+    @property
+    def is_founder(self) -> bool:
+        """Whether this machine would be the one to begin a log."""
+        return self.own_id == min(self.candidates, default=None)
+
+    @property
+    def all_statuses(self) -> dict[NodeIncarnation, wire.ConsensusStatus]:
+        return self.statuses | {self.links.me: self._own_status()}
 
     @property
     def own_id(self) -> int:
@@ -118,7 +152,8 @@ class Consensus:
     @property
     def awaits_other_machine(self) -> bool:
         """Whether this machine must meet another one before it decides alone, because its disk may be from before a handover."""
-        was_forced = self.cluster is not None and self.cluster.generation > 0 and self.committed.index <= 0
+        is_new_generation = self.cluster is not None and self.cluster.generation > 0 and self.committed.index <= 0
+        was_forced = is_new_generation and not self.store.record.is_unforced
         return self.voter.expected_machines > 1 and not (self.has_met_other_machine or was_forced)
 
     @property
@@ -134,7 +169,7 @@ class Consensus:
 
     def roles(self) -> dict[str, Literal["", "voter", "leader"]]:
         """Return the roles of the linked voters and of this one, by node id."""
-        voters, statuses = self.voters, self.statuses | {self.links.me: self._own_status()}
+        voters, statuses = self.voters, self.all_statuses
         voting = (member for member, status in statuses.items() if status.voter in voters)
         return {member.node: "leader" if member == self.leader else "voter" for member in voting}
 
@@ -181,7 +216,17 @@ class Consensus:
             leader_term=self._leader_term(),
             has_joined=self.store.record.has_joined,
             is_leaving=self.is_leaving,
+            log_state=self._log_state(),
+            disk_problem=self.store.problem if self.voter.is_first_worker else "",
+            write_seconds=int(self.store.write_seconds * 10) / 10 if self.log and self.leader is None else 0.0,
         )
+
+    def _log_state(self) -> str:
+        if self.log is None:
+            return ""
+        if self.store.rows.keys() <= {RECORD_ROW}:
+            return "empty"
+        return "confirmed" if self._has_seen_leader else "stored"
 
     def _leader_term(self) -> int:
         """Return the term in which this node leads and has links with a majority, or 0."""
@@ -209,9 +254,8 @@ class Consensus:
     def refresh(self, *, is_outside: bool) -> None:
         self._is_outside = is_outside
         if self.leader is not None:
-            self._leaderless_since = self.clock()
+            self.leaderless_since = self.clock()
         self._choose_cluster()
-        self._check_log()
         self._open_log()
         members = {member: each for member, each in self.statuses.items() if each.cluster in (None, self.cluster)}
         self.present = {status.voter: status for status in (*members.values(), self._own_status()) if status.voter}
@@ -236,6 +280,8 @@ class Consensus:
 
         best = max(statuses, key=rank)
         self.leader, self.leader_id = (best, statuses[best].voter) if statuses[best].leader_term else (None, 0)
+        self.leader_term = statuses[best].leader_term
+        self._has_seen_leader |= self.leader is not None
         self.store.update(voters=statuses[best].voters)
 
     def _choose_cluster(self) -> None:
@@ -252,7 +298,7 @@ class Consensus:
         if own.number == other.number:
             return other.replaces(own)
         # The remnant of an older cluster, such as a forgotten volume, must not take the majority from a working one.
-        is_remnant = not self.has_majority and self.clock() > self._leaderless_since + MAX_HOLD_SECONDS
+        is_remnant = not self.has_majority and self.clock() > self.leaderless_since + MAX_HOLD_SECONDS
         return bool(status.leader_term) and (other < own or is_remnant)
 
     def _enter(self, cluster: ClusterId | None, voters: VoterList) -> None:
@@ -260,28 +306,27 @@ class Consensus:
         before, voter = self.cluster, self.store.record.voter
         self.close_log()
         if before is not None and not (before != cluster and voters.index == FOUNDING_INDEX):
-            voter = self._random_id()
-        self.store.erase_log(cluster=cluster, voters=voters, voter=voter)
-        self._leaderless_since = self.clock()
+            voter = (1 + int(self.random() * 2**30)) << LINEAGE_BITS | lineage_of(voter)
+        self.store.erase_log(cluster=cluster, voters=voters, voter=voter, is_unforced=False)
+        self.leaderless_since = self.clock()
         if before is not None:
             self.doubt_log()
         if before is not None and before != cluster:
             log.warning(
-                "this node has ended its leases, because its voters were replaced by force or by another cluster's"
+                "this node has ended its leases, because its voters have begun a new log, or were replaced by another cluster's"
             )
             self.on_other_cluster()
 
     def found(self, count: int, *, is_forced: bool = False) -> None:
-        """Begin a log with `count` voters, of which most must be present. A forced log replaces the cluster's previous one."""
+        """Begin a log with `count` voters, of which most must be present. The log replaces the cluster's previous one."""
         cluster = self.cluster or ClusterId(int(self.wall() * 1000), self._random_id())
-        if is_forced:
+        if self.cluster is not None:
             cluster = replace(cluster, generation=cluster.generation + 1, nonce=self._random_id())
-            self.doubt_log()
         vacancies = {self._random_id(): VACANT for _ in range(count)}
         voters = choose_voters(count, vacancies, self.candidates, self.own_id)
         self._enter(cluster, VoterList(groups=(voters,)))
-        self.store.update(has_joined=True)
-        if count > 1 or is_forced:
+        self.store.update(has_joined=True, is_unforced=not is_forced)
+        if count > 1 or cluster.generation:
             log.info("this node has begun a new log of votes", extra={"voters": sorted(voters.values())})
 
     def _random_id(self) -> int:
@@ -289,10 +334,14 @@ class Consensus:
 
     # --- the log ---
 
+    @property
+    def awaits_log(self) -> bool:
+        return bool(self.own_id) and self.log is None and self.cluster is not None
+
     def _open_log(self) -> None:
         if not self.own_id:
             self.close_log()
-        elif self.log is None and self.cluster is not None:
+        elif self.awaits_log and not self.store.has_unwritten_log:
             try:
                 self.log = RaftLog(
                     links=self.links,
@@ -303,7 +352,7 @@ class Consensus:
                     on_change=self.on_change,
                 )
             except CoreError as error:
-                self._discard_log(str(error), self.committed)
+                self.discard_log(str(error))
 
     def close_log(self) -> None:
         """Stop voting, and tell the members, so that they expect no answers to their calls."""
@@ -312,20 +361,7 @@ class Consensus:
             self.log = None
             self.announce()
 
-    def _check_log(self) -> None:
-        """Discard a log that has failed, or that must be from a backup because its only voter has missed a change."""
-        if self.log is not None and self.log.failure:
-            self._discard_log(self.log.failure, self.committed)
-        elif self.log is not None and merge_groups(self.log.latest.groups).keys() == {self.own_id}:
-            lists = [status.voters for status in self.statuses.values() if status.cluster == self.cluster]
-            newest = max([self.committed, *lists], key=lambda voters: voters.index)
-            if newest.index > self.log.latest.index:
-                self._discard_log("the state directory is an old copy", newest)
-
-    def _discard_log(self, reason: str, voters: VoterList) -> None:
+    def discard_log(self, reason: str) -> None:
+        """Become a spare machine with an empty log and a new id."""
         log.warning("this node has discarded its log of votes", extra={"reason": reason})
-        if merge_groups(voters.groups).keys() == {self.own_id} and not self.awaits_other_machine:
-            self.present = {self.own_id: replace(self._own_status(), is_leaving=False)}
-            self.found(1, is_forced=True)  # no other machine can be the leader
-        else:
-            self._enter(self.cluster, voters)
+        self._enter(self.cluster, self.committed)

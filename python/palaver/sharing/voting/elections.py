@@ -20,9 +20,13 @@ STAGGER_SECONDS: Final = 0.1
 RETRY_SECONDS: Final = 0.25
 """Minimum time between two campaigns of a voter, or two attempts to change the voters, in seconds."""
 MAX_RETRY_SECONDS: Final = 5.0
-"""Maximum time between two campaigns, in seconds. The time grows, so that an election also ends with slow disks."""
+"""Maximum time between two campaigns, in seconds. The time grows, so that an election also ends over slow links."""
 TRANSFER_SECONDS: Final = 1.0
-"""Time after which a stopping leader resigns although its successor has not taken over, in seconds."""
+"""Time after which a leader resigns although its successor has not taken over, in seconds."""
+ELECTION_WRITES: Final = 4
+"""Number of consecutive writes that a campaign may need. Another campaign in that time would defeat it."""
+SKIPPED_TERMS: Final = 1000
+"""Minimum number of terms that an election skips if a log may be from a backup."""
 
 
 class Elections:
@@ -38,6 +42,8 @@ class Elections:
         self._next_change_at = -math.inf
         self._changing: RaftLog | None = None
         self._campaigning_since: float | None = None
+        self._first_safe_term = self._term = 0
+        self._term_began_at = -math.inf
         self._next_campaign_at = self._resign_at = math.inf
 
     @property
@@ -47,8 +53,9 @@ class Elections:
     @property
     def is_idle(self) -> bool:
         """Whether `advance` has nothing to do before the view changes."""
-        is_calm = self._consensus.leader is not None and not (self.is_change_due or self._consensus.is_leaving)
-        return is_calm and not self._awaited()
+        consensus = self._consensus
+        is_busy = self.is_change_due or consensus.is_leaving or consensus.store.problem or consensus.awaits_log
+        return consensus.leader is not None and not (is_busy or self._awaited())
 
     @property
     def awaits_handover(self) -> bool:
@@ -67,12 +74,15 @@ class Elections:
         self._campaign(log, now)
         if consensus.leader_id != consensus.own_id:
             self._resign_at = math.inf
-        elif now < self._next_change_at or self._changing is log:
+        elif now >= self._resign_at:  # openraft would refuse all requests until another leader appears
+            self._resign_at = math.inf
+            consensus.close_log()
+        elif now < self._next_change_at or self._changing is log or not consensus.can_write:
             return
         elif self.is_change_due and may_change_voters and self._have_logs():
             self._changing = log
             log.change_voters(self.wanted, self._end_change)
-        elif consensus.is_leaving:
+        elif consensus.own_id not in self._candidates:
             self._pass_leadership(log, now)
 
     def _awaited(self) -> int:
@@ -96,7 +106,7 @@ class Elections:
 
     def _have_logs(self) -> bool:
         present = self._consensus.present
-        return all(present[voter].has_log for voter in self.wanted if voter in present)
+        return all(present[voter].has_log for voter in self.wanted if voter in self._candidates)
 
     def _end_change(self, has_succeeded: bool) -> None:
         self._changing = None
@@ -106,33 +116,51 @@ class Elections:
 
     def _pass_leadership(self, log: RaftLog, now: float) -> None:
         successors = self._candidates.intersection(self._consensus.voters)
-        if now >= self._resign_at:  # openraft would refuse all requests until another leader appears
-            if not self._consensus.store.is_writing:
-                self._consensus.close_log()
-        elif successors and self._resign_at == math.inf:
+        if successors and self._resign_at == math.inf:
             self._resign_at = now + TRANSFER_SECONDS
             log.transfer_leadership(min(successors))
 
     def _campaign(self, log: RaftLog, now: float) -> None:
         consensus = self._consensus
+        if log.term != self._term:
+            self._term, self._term_began_at = log.term, now
         if not self._can_win(log):
             self._campaigning_since = None
             return
+        rivals = self._candidates.intersection(consensus.voters)
+        rank = sum(voter < consensus.own_id or consensus.own_id not in rivals for voter in rivals)
         if self._campaigning_since is None:
-            rivals = self._candidates.intersection(consensus.voters)
-            rank = sum(voter < consensus.own_id or consensus.is_leaving for voter in rivals)
             self._campaigning_since, self._next_campaign_at = now, now + rank * STAGGER_SECONDS
+            self._first_safe_term = log.term + SKIPPED_TERMS
+        if now < self._term_began_at + (ELECTION_WRITES + 2 * rank) * consensus.write_seconds:
+            return
         if now >= self._next_campaign_at and not (consensus.store.is_writing and now > self._campaigning_since):
             self._next_campaign_at = now + min(
                 max(RETRY_SECONDS, (now - self._campaigning_since) / 4), MAX_RETRY_SECONDS
             )
-            log.campaign(consensus.committed)
+            log.campaign(consensus.committed, self._unused_term(log))
+
+    def _unused_term(self, log: RaftLog) -> int | None:
+        """Return a term that no forgotten leader can have had, or None if the next term will do.
+
+        A restored voter would otherwise repeat its terms, and Raft would take different entries for the same. The time in
+        microseconds also lets the new entries prevail over the forgotten ones.
+        """
+        consensus = self._consensus
+        voters = merge_groups(log.latest.groups)
+        states = [
+            status.log_state for voter, status in consensus.present.items() if voter in {*voters, consensus.own_id}
+        ]
+        is_spare = log.is_committed and consensus.own_id not in voters
+        if "stored" not in states or is_spare or log.term >= self._first_safe_term:
+            return None
+        return max(self._first_safe_term, int(consensus.wall() * 1e6)) + int(consensus.random() * 1e5)
 
     def _can_win(self, log: RaftLog) -> bool:
         """Return whether an election is needed and can succeed. A starting node first hears its members."""
         consensus = self._consensus
         if consensus.leader is not None or consensus.awaits_other_machine or not consensus.roster.has_answers:
             return False
-        is_voter = consensus.own_id in merge_groups((*consensus.groups, *consensus.committed.groups))
+        is_current = log.latest.index >= consensus.committed.index  # an older log could only win among backups
         reachable = {voter for voter, status in consensus.present.items() if status.has_log}
-        return is_voter and is_majority(reachable, log.latest.groups or consensus.groups)
+        return is_current and is_majority(reachable, log.latest.groups or consensus.groups)

@@ -17,6 +17,8 @@ from palaver.signaling.message import RateLimiter
 
 TIMEOUT_SECONDS: Final = 4.0
 """Time after which a request without an answer has failed, in seconds."""
+GRANT_TIMEOUT_SECONDS: Final = 9.0
+"""Time after which a grant that the leader has received has failed, in seconds. A repetition would delay a slow disk."""
 RENEWALS_PER_SECOND: Final = 4.0
 """Number of messages per second in which a busy owner renews all its leases."""
 RENEWAL_BURST: Final = 20.0
@@ -26,6 +28,11 @@ class _Request(NamedTuple):
     lease: LeaseRequest | None
     on_result: VoteCallback
     deadline: float
+
+
+def _deadline(batch: list[_Request]) -> float:
+    has_grant = any(lease and lease.kind == "grant" for lease, *_ in batch)
+    return batch[-1].deadline + has_grant * (GRANT_TIMEOUT_SECONDS - TIMEOUT_SECONDS)
 
 
 @dataclass(eq=False, repr=False, kw_only=True)
@@ -69,7 +76,7 @@ class LeaderRequests:
         if not (self._queued or self._unanswered):
             return
         now = self.clock()
-        self._fail_batches([number for number, batch in self._unanswered.items() if batch[-1].deadline < now])
+        self._fail_batches([number for number, batch in self._unanswered.items() if _deadline(batch) < now])
         self._fail([request for request in self._queued if request.deadline < now])
         self._queued = [request for request in self._queued if request.deadline >= now]
         if self._queued and not self._renewals.admit(now):
@@ -82,9 +89,9 @@ class LeaderRequests:
             return
         queued, self._queued = self._queued, []
         changed = {(lease.room, lease.name) for lease, *_ in queued if lease and lease.kind != "renew"}
-        batches: dict[bool, list[_Request]] = {}
+        batches: dict[bool | None, list[_Request]] = {}
         for request in queued:
-            needs_disk = request.lease is not None and (request.lease.room, request.lease.name) in changed
+            needs_disk = None if request.lease is None else (request.lease.room, request.lease.name) in changed
             batches.setdefault(needs_disk, []).append(request)
         for batch in batches.values():
             self._unanswered[number := next(self._numbers)] = batch

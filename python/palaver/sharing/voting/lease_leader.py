@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections import deque
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import partial
 from typing import Final
@@ -17,6 +18,8 @@ FLOOR_KEY: Final = "floor"
 """Key in the log's map for the fencing number that covers all forgotten leases. Any other key is a room and a name, as JSON."""
 SWEEP_SECONDS: Final = 1.0
 """Interval at which expired reservations are logged, in seconds. A new leader would count them anew."""
+MAX_WAITING: Final = 10_000
+"""Maximum number of replies that wait for failed disks. The oldest are dropped, and their requests time out."""
 
 LeaseKey = tuple[str, str]
 Reply = Callable[[wire.LeaderReply], None]
@@ -39,13 +42,13 @@ class LeaseLeader:
     def __post_init__(self) -> None:
         self.term = self.log.leader_term
         self.is_closed = False
-        self._early: list[ResultCallback] | None = []
+        self._early: deque[ResultCallback] | None = deque(maxlen=MAX_WAITING)
         """Requests that wait until the log has been read. None afterwards."""
         self._logged: dict[LeaseKey, list[LeaseRequest]] = {}
         """Reservations that the log will have once all writes have ended."""
         self._unwritten: set[LeaseKey] = set()
         self._writing: set[LeaseKey] | None = None
-        self._after_next_write: list[ResultCallback] = []
+        self._after_next_write: deque[ResultCallback] = deque(maxlen=MAX_WAITING)
         self._after_next_confirmation: list[ResultCallback] = []
         self._is_confirming = False
         self._next_sweep_at = 0.0
@@ -62,13 +65,13 @@ class LeaseLeader:
             copies = msgspec.json.decode(value, type=list[LeaseRequest])
             self._logged[copies[0].room, copies[0].name] = copies
             self.reservations.merge(0, copies)
-        early, self._early = self._early or [], None
+        early, self._early = self._early or (), None
         _call_all(early, True)
 
     def close(self) -> None:
         """Refuse the waiting requests, which their senders then repeat."""
         waiting = [*(self._early or ()), *self._after_next_write, *self._after_next_confirmation]
-        self.is_closed, self._early, self._after_next_write, self._after_next_confirmation = True, None, [], []
+        self.is_closed, self._early, self._after_next_write, self._after_next_confirmation = True, None, deque(), []
         _call_all(waiting, False)
 
     def tick(self) -> None:
@@ -94,12 +97,17 @@ class LeaseLeader:
         def finish(has_majority: bool) -> None:
             reply(wire.LeaderReply(request.number, verdicts if has_majority else None))
 
-        if keys.isdisjoint(self._unwritten) and keys.isdisjoint(self._writing or ()):
+        pending = {key for key in keys if key in self._unwritten or key in (self._writing or ())}
+        if pending and (pending == keys or any(lease.kind != "renew" for lease in request.leases)):
+            self._after_next_write.append(finish)
+        else:
+            # A renewal that needs the disk must not delay the others. Its owner repeats it.
+            for position, lease in enumerate(request.leases):
+                if (lease.room, lease.name) in pending and verdicts[position].is_accepted:
+                    verdicts[position] = wire.LeaseVerdict(False)
             self._after_next_confirmation.append(finish)
             self._confirm()
-        else:
-            self._after_next_write.append(finish)
-            self._write()
+        self._write()
 
     def _decide(self, lease: LeaseRequest) -> wire.LeaseVerdict:
         reservations = self.reservations
@@ -121,7 +129,8 @@ class LeaseLeader:
         if self._writing is not None or self.is_closed or not (self._unwritten or self._after_next_write):
             return
         self._writing, self._unwritten = self._unwritten, set()
-        waiting, self._after_next_write = self._after_next_write, []
+        waiting = [*self._after_next_write]
+        self._after_next_write.clear()
         changes = {_to_json(key): _to_json(self._logged[key]) if key in self._logged else None for key in self._writing}
         changes[FLOOR_KEY] = str(self.reservations.floor)
         self.log.write(self.term, changes, partial(self._end_write, waiting))
@@ -144,7 +153,7 @@ class LeaseLeader:
         self._confirm()
 
 
-def _call_all(callbacks: list[ResultCallback], has_succeeded: bool) -> None:
+def _call_all(callbacks: Iterable[ResultCallback], has_succeeded: bool) -> None:
     for callback in callbacks:
         callback(has_succeeded)
 

@@ -13,11 +13,13 @@ from palaver.links.port import CallLater, CallSoon, Links, NodeIncarnation
 from palaver.records.write_queue import WriteQueue
 from palaver.sharing import wire
 from palaver.sharing.roster import NodeRoster
-from palaver.sharing.voters import is_majority, voters_among
+from palaver.sharing.voters import voters_among
 from palaver.sharing.voting.consensus import Consensus
 from palaver.sharing.voting.elections import Elections
 from palaver.sharing.voting.leader_requests import LeaderRequests
 from palaver.sharing.voting.lease_leader import LeaseLeader, Reply
+from palaver.sharing.voting.lost_votes import LostVote, LostVotes, list_briefly
+from palaver.sharing.voting.recovery import Recovery
 from palaver.sharing.voting.unanimous_votes import UnanimousVotes
 from palaver.sharing.voting.voter_store import Voter, VoterStore
 
@@ -25,12 +27,9 @@ RETRY_SECONDS: Final = 0.1
 """Delay before a failed confirmation by the majority is repeated, in seconds."""
 MAX_ELECTION_SECONDS: Final = 15.0
 """Time without a leader after which enough linked voters no longer count as a majority, in seconds."""
-COMMAND_SECONDS: Final = 600.0
-"""Time in which an operator may still name the other missing voters after the list has been replaced, in seconds."""
 WAITING_REFRESH_SECONDS: Final = 1.0
 """Interval at which a node checks its timers while it can only wait for other nodes, in seconds."""
-MAX_NAMED: Final = 5
-"""Maximum number of unreachable machines that an explanation names."""
+NO_LEADER: Final = "the voters have elected no leader"
 
 
 @dataclass(eq=False, repr=False, kw_only=True)
@@ -55,7 +54,7 @@ class Majority:
     give_up_leases: Callable[[], None]
 
     def __post_init__(self) -> None:
-        self._store = VoterStore(self.voter, self.writes, self.later, self.soon, self._update)
+        self._store = self._open_store()
         self.consensus = Consensus(
             links=self.links,
             roster=self.roster,
@@ -69,6 +68,8 @@ class Majority:
             on_other_cluster=self._forget_leases,
         )
         self._elections = Elections(self.consensus, self.clock)
+        self._recovery = Recovery(self.consensus, self.clock)
+        self._lost_votes = LostVotes(self.consensus)
         self._leader: LeaseLeader | None = None
         self._requests = LeaderRequests(
             send=self._send_to_leader, reservations=self.reservations, soon=self.soon, clock=self.clock
@@ -93,12 +94,13 @@ class Majority:
         self._why_outside: str | None = None
         self._next_refresh_at = -math.inf
         self._election_began_at: float | None = None
-        self._dismissed: set[int] = set()
-        """Missing voters that have ended for good, by the operator's word."""
-        self._replaced_at = 0.0
-        self._replaced_names: set[str] = set()
-        """Names of the voters that were missing when the operator replaced the list."""
+        self._disk_problem = ""
         self._unconfirmed: list[Callable[[], None]] = []
+
+    def _open_store(self) -> VoterStore:
+        return VoterStore(
+            self.voter, writes=self.writes, later=self.later, soon=self.soon, clock=self.clock, on_change=self._update
+        )
 
     # --- links and timers ---
 
@@ -127,14 +129,16 @@ class Majority:
         self._unanimous.send_status([member], with_reservations=self._is_unanimous)
 
     def unlinked(self, member: NodeIncarnation, has_ended: bool) -> None:
-        status = self.consensus.statuses.pop(member, None)
-        if status is not None and has_ended:
-            self._ended.add(status.voter)
+        if (status := self.consensus.statuses.pop(member, None)) is not None:
+            self._lost_votes.unlinked(status)
+            if has_ended:
+                self._ended.add(status.voter)
         self._unanimous.unlinked(member)
 
     def tick(self) -> None:
         has_failed = self._leader is not None and self._leader.is_closed
-        if self.clock() >= self._next_refresh_at or has_failed or self.voter.why_outside() != self._why_outside:
+        has_changed = self.voter.why_outside() != self._why_outside or self._store.problem != self._disk_problem
+        if self.clock() >= self._next_refresh_at or has_failed or has_changed:
             self._update()
         for part in (self.consensus.log, self._leader, self._requests):
             if part is not None:
@@ -152,7 +156,7 @@ class Majority:
         """Continue with the record and log of this machine's first worker, which must have ended. To Raft, that is a restart."""
         has_joined, self._store.is_closed = self.has_joined or voter.record.has_joined, True
         self.voter = self.consensus.voter = voter
-        self._store = self.consensus.store = VoterStore(voter, self.writes, self.later, self.soon, self._update)
+        self._store = self.consensus.store = self._open_store()
         self._store.update(has_joined=has_joined)
         self.consensus.doubt_stored_log()
         self._update()
@@ -185,31 +189,34 @@ class Majority:
     def refresh(self) -> None:
         """Take the steps that are due, and bring `is_minority` up to date."""
         self._why_outside, self._next_refresh_at = self.voter.why_outside(), math.inf
+        self._disk_problem = self._store.problem
         if self.voter.uses_consensus:
             self._refresh_consensus()
         self.is_minority = self._why_outside is not None or not self._has_majority()
         if self.is_minority or self._is_unanimous:
             self._requests.fail_all()
         if not self.is_minority:
-            self._dismissed.clear()
+            self._recovery.dismissed.clear()
 
     def _refresh_consensus(self) -> None:
         consensus, is_outside = self.consensus, self._why_outside is not None
         consensus.refresh(is_outside=is_outside)
         self._check_mixed()
-        is_founder = consensus.own_id == min(consensus.candidates, default=None)
-        if consensus.cluster is None and is_founder and not self._is_mixed and not self._why_not_founding():
+        if consensus.cluster is None and consensus.is_founder and not self._is_mixed and not self._why_not_founding():
             machines = max(len(consensus.candidates), self.voter.expected_machines)
             consensus.found(min(voters_among(machines), 2 * len(consensus.candidates) - 1))
             consensus.refresh(is_outside=is_outside)
+        elif self._recovery.advance():
+            consensus.refresh(is_outside=is_outside)
         self._elections.advance(may_change_voters=not self._is_mixed)
         self._replace_leader()
+        self._lost_votes.refresh()
         consensus.announce()
         self._requests.set_leader(consensus.leader)
-        if not self._elections.is_idle:
+        if self._recovery.is_busy or not self._elections.is_idle:
             is_waiting = self._is_mixed or (consensus.cluster is not None and not consensus.has_majority)
             self._next_refresh_at = self.clock() + WAITING_REFRESH_SECONDS * is_waiting
-        missing = consensus.missing.keys()
+        missing = consensus.missing.keys() - consensus.retired
         self._ended &= missing
         self.has_unreachable_voter = missing != self._ended
         if consensus.leader is not None or not consensus.has_majority or consensus.is_sole_voter:
@@ -298,7 +305,12 @@ class Majority:
     @property
     def missing_names(self) -> list[str]:
         """Names of the voters that have no link with this node, or cannot vote."""
-        return [] if self._is_unanimous else sorted(self.consensus.missing.values())
+        voters, writable = self.consensus.voters, self.consensus.writable
+        return [] if self._is_unanimous else sorted(name for voter, name in voters.items() if voter not in writable)
+
+    @property
+    def lost_votes(self) -> list[LostVote]:
+        return [] if self._is_unanimous else self._lost_votes.find()
 
     @property
     def is_agreed(self) -> bool:
@@ -314,31 +326,34 @@ class Majority:
         """Return why this node reaches no majority, or an empty string if it does."""
         if not self.is_minority or self._why_outside:
             return self._why_outside or ""
-        if missing := self.missing_names:
-            running = {status.name for status in self.consensus.present.values()}
-            missing = [f"the former disk of {name}" if name in running else name for name in missing]
-            shown = ", ".join(missing[:MAX_NAMED]) + (", …" if len(missing) > MAX_NAMED else "")
-            return f"this node reaches no majority of the voters ({len(missing)} of {len(self.voter_names)} missing: {shown})"
+        if lost := [vote.label for vote in self.lost_votes if vote.name in self.missing_names]:
+            counts = f"{len(self.missing_names)} of {len(self.voter_names)}"
+            return f"this node reaches no majority of the voters ({counts} missing: {list_briefly(lost)})"
         if self._is_mixed or self.consensus.cluster is None:
             return self._why_too_few() or "this node reaches fewer than half of its cluster"
         if self.consensus.awaits_other_machine:
             return "this node has met no other machine since its start, and cluster.expected_machines is above 1"
-        return "the voters have elected no leader"
+        return NO_LEADER
+
+    def why_no_grants(self) -> str:
+        """Return why no new lease can be granted, or an empty string. Renewals need only a majority, but not its disks."""
+        consensus = self.consensus
+        if self.is_minority or self._is_unanimous:
+            return self.why_no_majority()
+        if not consensus.can_write and (disks := [vote.label for vote in self.lost_votes if vote.cause == "disk"]):
+            return f"no majority of the voters can store a lease, because of {list_briefly(disks)}"
+        is_overdue = consensus.leader is None and self.clock() > consensus.leaderless_since + MAX_ELECTION_SECONDS
+        return NO_LEADER if is_overdue else ""
 
     # --- the loss of a majority ---
 
     def dismiss(self, name: str) -> bool:
-        """Stop counting the missing voters with this name, if the majority is lost. Return whether the name no longer counts.
-
-        The linked machines begin a new log once the other missing voters are too few to be a majority.
-        """
-        consensus, missing = self.consensus, set(self.missing_names)
-        if not (self.is_minority and consensus.candidates) or self._why_outside or name not in missing:
-            return name in self._replaced_names and self.clock() < self._replaced_at + COMMAND_SECONDS
-        self._dismissed |= {voter for voter, other in consensus.missing.items() if other == name}
-        if is_majority(self._dismissed | consensus.present.keys(), consensus.groups):
-            self._replaced_names, self._replaced_at = missing, self.clock()
-            consensus.found(voters_among(len(consensus.candidates)), is_forced=True)
+        """Stop counting the missing voters with this name, if the majority is lost. Return whether the name no longer counts."""
+        self._lost_votes.forget(name)
+        is_missing = not self._is_unanimous and name in self.consensus.missing.values()
+        if not (self.is_minority and self.consensus.candidates and is_missing) or self._why_outside:
+            return self._recovery.has_replaced(name)
+        self._recovery.dismiss(name)
         self._update()
         return True
 

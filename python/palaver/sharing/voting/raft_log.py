@@ -36,13 +36,15 @@ class RaftLog:
         self._replica = RaftReplica(self.store.record.voter, self.store.rows, self.seed, self.clock())
         self.leader_term = 0
         """Term in which this voter is the leader, or 0. A newer leader may exist already."""
+        self.term = 0
+        """Latest term that this voter knows, or 0."""
         self.latest = VoterList()
         """Latest voters in the log, which need not be committed."""
         self.is_committed = False
         self.has_started = False
         """Whether the attributes reflect the stored log yet."""
         self.failure = ""
-        """Reason why openraft has stopped for good, or an empty string."""
+        """Reason why the log must be discarded, or an empty string."""
         self._peers: Mapping[int, NodeIncarnation] = {}
         self._callbacks: dict[int, ResultCallback] = {}
         self._tickets = count()
@@ -72,10 +74,10 @@ class RaftLog:
             self._replica.receive(voter, payload)
             self._poll_soon()
 
-    def campaign(self, known: VoterList) -> None:
-        """Start an election. An empty log can only do so with the founder's list."""
+    def campaign(self, known: VoterList, after_term: int | None) -> None:
+        """Start an election, in a term above `after_term`. An empty log can only do so with the founder's list."""
         if self.latest.groups:
-            self._replica.campaign()
+            self._replica.campaign(after_term)
         elif known.index == FOUNDING_INDEX:
             self._replica.initialize(known.groups[0])
         self._poll_soon()
@@ -128,8 +130,8 @@ class RaftLog:
             if voter in self._peers:
                 wire.send(self.links, self._peers[voter], wire.RaftMessage(voter, payload, LOG_VERSION))
         if status is not None:
-            self.leader_term, groups, index, self.is_committed = status
-            self.latest = VoterList(index, tuple(groups))
+            self.leader_term, groups, index, self.is_committed, self.term = status
+            self.latest = VoterList(index, tuple(groups)) if groups else VoterList()
         if status is not None or not self.has_started:
             self.has_started = True
             self.on_change()

@@ -20,7 +20,11 @@ log = logging.getLogger(__name__)
 RECORD_ROW: Final = -100
 """Key of the row with the VoterRecord. All other rows belong to openraft."""
 RETRY_SECONDS: Final = 1.0
-"""Delay before a failed write is repeated, in seconds."""
+"""Delay before a failed or slow write is repeated, in seconds."""
+SLOW_SECONDS: Final = 4.0
+"""Duration of a write from which the disk is too slow for votes, in seconds. A claim may have to wait for two writes."""
+HANG_SECONDS: Final = 10.0
+"""Duration of a write from which the disk counts as failed, in seconds."""
 
 RowChanges = Mapping[int, bytes | None]
 """New values of rows by key. None deletes a row."""
@@ -36,6 +40,8 @@ class VoterRecord(Struct, frozen=True):
     has_joined: bool = False
     cluster: ClusterId | None = None
     voters: VoterList = VoterList()
+    is_unforced: bool = False
+    """Whether this machine has begun the log without an operator's command."""
 
 
 class Voter(Struct, frozen=True, kw_only=True):
@@ -66,15 +72,26 @@ class VoterStore:
     """Writer of a voter's rows, in order. After an error it keeps trying, and confirms nothing until it succeeds."""
 
     def __init__(
-        self, voter: Voter, writes: WriteQueue, later: CallLater, soon: CallSoon, on_change: Callable[[], None]
+        self,
+        voter: Voter,
+        *,
+        writes: WriteQueue,
+        later: CallLater,
+        soon: CallSoon,
+        clock: Callable[[], float],
+        on_change: Callable[[], None],
     ) -> None:
-        """`on_change` is called after `is_usable` may have changed."""
+        """`on_change` is called after `is_usable` may have changed. The caller must poll `problem`."""
         self.record = voter.record
         self.rows = dict(voter.rows)
         """Rows as they will be once all writes have ended."""
         self.is_writing = False
         self.is_closed = False
-        self._has_failed = False
+        self._error = ""
+        self.write_seconds = 0.0
+        """Duration of the last successful write, in seconds."""
+        self._began_at = 0.0
+        self._clock = clock
         self._stored_voter = voter.record.voter
         self._write, self._writes = voter.write, writes
         self._later, self._soon, self._on_change = later, soon, on_change
@@ -83,8 +100,27 @@ class VoterStore:
 
     @property
     def is_usable(self) -> bool:
-        """Whether the disk works, and has the id under which this machine votes."""
-        return not (self._has_failed or self.is_closed) and self._stored_voter == self.record.voter
+        """Whether the disk has the id under which this machine votes."""
+        return not self.is_closed and self._stored_voter == self.record.voter
+
+    @property
+    def has_unwritten_log(self) -> bool:
+        """Whether `rows` may have a log that the disk lacks. A replica must not start from such rows."""
+        return self.is_writing and len(self.rows) > 1
+
+    @property
+    def failure(self) -> str:
+        """Reason why no vote can be stored, or an empty string."""
+        return self._error or (f"no answer for {HANG_SECONDS:g} s" if self._waited() > HANG_SECONDS else "")
+
+    @property
+    def problem(self) -> str:
+        """Reason why votes are stored too late or not at all, or an empty string."""
+        is_slow = max(self.write_seconds, self._waited()) > SLOW_SECONDS
+        return self.failure or (f"a write takes more than {SLOW_SECONDS:g} s" if is_slow else "")
+
+    def _waited(self) -> float:
+        return self._clock() - self._began_at if self.is_writing else 0.0
 
     def update(self, **fields: object) -> None:
         """Change fields of the record."""
@@ -113,6 +149,7 @@ class VoterStore:
     def _start(self) -> None:
         self.is_writing = bool(self._unwritten or self._waiting) and not self.is_closed
         if self.is_writing:
+            self._began_at = self._clock()
             self._writes.run_in_background(self._flush)
 
     def _flush(self) -> Change[None]:
@@ -121,20 +158,26 @@ class VoterStore:
         try:
             yield partial(self._write, rows)
         except OSError as error:
-            if not self._has_failed:
+            if not self._error:
                 log.warning("this node cannot store its votes, and does not vote", extra={"error": str(error)})
             self._unwritten, self._waiting = rows | self._unwritten, waiting + self._waiting
-            self._has_failed = True
+            self._error = error.strerror or str(error)
             self._later(RETRY_SECONDS, self._start)
-            self._soon(self._on_change)
         else:
             self._soon(partial(self._finish, waiting, voter))
 
     def _finish(self, waiting: list[Callable[[], None]], voter: int) -> None:
         was_usable, self._stored_voter = self.is_usable, voter
-        self._has_failed &= bool(self._unwritten)  # a log must only be opened from rows that are on the disk
+        self._error, self.write_seconds = "", self._waited()
+        if self.write_seconds > SLOW_SECONDS:
+            self._later(RETRY_SECONDS, self._probe)
         for on_written in waiting:
             on_written()
         self._start()
         if not was_usable:
             self._on_change()
+
+    def _probe(self) -> None:
+        """Write the record again, because an idle voter would never learn that its disk is fast again."""
+        if self.problem and not self.is_writing:
+            self.save([(RECORD_ROW, msgspec.msgpack.encode(self.record))])
