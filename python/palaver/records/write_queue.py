@@ -92,6 +92,11 @@ class WriteQueue:
         self._waiting.append((begin, None))
         self._release(self._is_busy)
 
+    def run_next(self, begin: Callable[[], Change[None]]) -> None:
+        """Queue a change ahead of the waiting ones. The caller must not have another such change in the queue."""
+        self._waiting.appendleft((begin, None))
+        self._release(self._is_busy)
+
     async def flush(self) -> None:
         """Wait until no change is left."""
         while self._is_busy and self.writer is not None:

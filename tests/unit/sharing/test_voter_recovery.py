@@ -25,6 +25,7 @@ from harness.simulation.voting import (
     use_leases,
     voters,
 )
+from harness.suite.suites import for_release
 from palaver.features.leases.reservations import LeaseRequest
 
 REFUSE = node_settings(rooms={"partition": "refuse"})
@@ -101,6 +102,21 @@ def test_empty_disks_under_the_names_of_voters_begin_no_generation() -> None:
     assert (majority(cluster), lost_votes(cluster)) == (set(), {(("a", "former disk"), ("b", "former disk"))})
 
 
+def test_a_spare_machine_with_a_forgotten_list_of_voters_does_not_lead_in_a_later_partition() -> None:
+    cluster = Cluster(*"ab")
+    first, second = leader(cluster), cluster.others(leader(cluster))[0]
+    backup = cluster.votes[first].copy()
+    stop_orderly(cluster, first)
+    restore(cluster, {first: backup})
+    cluster.advance(7)
+    holder = Claimant(cluster, first)
+    cluster.start(second)
+    cluster.advance(8)
+    rival = Claimant(cluster, second)
+    split(cluster, second, seconds=15)
+    assert (holder.is_holder, len(holder.holds), rival.holds) == (True, 1, {})
+
+
 def break_disk(cluster: AgingCluster, name: str, fault: str) -> None:
     if fault == "full":
         cluster.full_disks.add(name)
@@ -109,10 +125,9 @@ def break_disk(cluster: AgingCluster, name: str, fault: str) -> None:
 
 
 @pytest.mark.parametrize("fault", ["full", "slow", "hanging"])
-@pytest.mark.parametrize(
-    ("names", "broken"), [("ab", "leader"), ("abc", "leader"), ("abc", "follower"), ("abc", "all"), ("abcde", "leader")]
-)
-def test_calls_and_renewals_need_no_disk(names: str, broken: str, fault: str) -> None:
+@pytest.mark.parametrize("case", ["ab leader", "abc leader", *for_release("abc follower", "abc all", "abcde leader")])
+def test_calls_and_renewals_need_no_disk(case: str, fault: str) -> None:
+    names, broken = case.split()
     cluster = expecting(len(names), AgingCluster)(*names, settings=REFUSE)
     cluster.client, first = WaitingClient, leader(cluster)
     other = cluster.others(first)[0]
@@ -156,7 +171,7 @@ def test_a_renewal_that_needs_the_disk_does_not_delay_the_others_of_its_message(
 
 
 @pytest.mark.parametrize("seconds", [1.0, 3.0])
-@pytest.mark.parametrize("names", ["ab", "abc", "abcde"])
+@pytest.mark.parametrize("names", ["ab", "abc", *for_release("abcde")])
 def test_slow_disks_elect_a_leader_and_grant_a_lease_behind_another_write(names: str, seconds: float) -> None:
     cluster = expecting(len(names), AgingCluster)(*names)
     cluster.client, cluster.sync_seconds = WaitingClient, dict.fromkeys(names, seconds)
@@ -169,6 +184,16 @@ def test_slow_disks_elect_a_leader_and_grant_a_lease_behind_another_write(names:
     cluster.advance(2 * seconds + 0.5)
     assert (request in alice.replies, generations(cluster)) == (True, {0})
     assert alice.result(request)["number"]
+
+
+def test_a_vote_does_not_wait_behind_a_burst_of_other_writes() -> None:
+    cluster = AgingCluster("a")
+    cluster.sync_seconds["a"] = 0.1
+    for _ in range(100):
+        cluster.plane.writes.run_in_background(lambda: (yield dict))
+    claimant = Claimant(cluster, "a")
+    cluster.advance(0.5)
+    assert claimant.is_holder
 
 
 def test_a_vote_stays_lost_after_the_voters_have_shrunk_unless_its_machine_was_stopped_or_dismissed() -> None:

@@ -150,7 +150,7 @@ class VoterStore:
         self.is_writing = bool(self._unwritten or self._waiting) and not self.is_closed
         if self.is_writing:
             self._began_at = self._clock()
-            self._writes.run_in_background(self._flush)
+            self._writes.run_next(self._flush)  # behind a burst of bans, a healthy disk would seem slow
 
     def _flush(self) -> Change[None]:
         rows, waiting, voter = self._unwritten, self._waiting, self.record.voter
