@@ -69,6 +69,9 @@ def dev_settings(
         port = getattr(wanted, group).port
         if port != getattr(settings, group).port and _is_given(f"{group}.port", environ, overrides):
             log.warning("%s.port %d is taken, so this node uses a free port", group, port)
+    if settings.gateway.port != wanted.gateway.port and not _is_media_port_fixed(settings, environ, overrides):
+        # The node at the default gateway port also has the default media port, or binds it once its engine is built.
+        settings = replace(settings, media=replace(settings.media, port=0))
     http = settings.http
     if http.port == 0:
         http = replace(http, port=free_port(http.host))
@@ -92,6 +95,11 @@ def dev_settings(
 def _is_given(path: str, environ: Mapping[str, str], overrides: Iterable[Override]) -> bool:
     variable = "PALAVER_" + path.upper().replace(".", "__")
     return variable in environ or any(override.path == path for override in overrides)
+
+
+def _is_media_port_fixed(settings: Settings, environ: Mapping[str, str], overrides: Iterable[Override]) -> bool:
+    """Return whether the user has chosen the media port, or a NAT forwards to exactly that port."""
+    return _is_given("media.port", environ, overrides) or bool(settings.media.advertise_port)
 
 
 def _avoid_used_ports(settings: Settings) -> Settings:

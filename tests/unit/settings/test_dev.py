@@ -98,3 +98,20 @@ def test_lan_mode_without_a_network_raises_start_error(monkeypatch: pytest.Monke
 def test_a_secret_that_is_set_for_the_development_key_replaces_the_stored_one(tmp_path: Path) -> None:
     settings = dev_settings(state=tmp_path, environ={"PALAVER_AUTH__KEYS__devkey": "secret"})
     assert settings.auth.keys == {"devkey": "secret"}
+
+
+@pytest.mark.parametrize(
+    ("is_second", "environ", "port"),
+    [
+        (True, {}, 0),
+        (False, {}, 7883),
+        (True, {"PALAVER_MEDIA__PORT": "7883"}, 7883),
+        (True, {"PALAVER_MEDIA__ADVERTISE": "203.0.113.7", "PALAVER_MEDIA__ADVERTISE_PORT": "443"}, 7883),
+    ],
+)
+def test_second_development_node_of_a_machine_takes_a_free_media_port_unless_one_is_required(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_second: bool, environ: dict[str, str], port: int
+) -> None:
+    monkeypatch.setattr("palaver.settings.dev.is_port_in_use", lambda *_: is_second)  # tests bind no default port
+    settings = dev_settings(state=tmp_path, environ={"PALAVER_CLUSTER__SEEDS": "127.0.0.1:7882", **environ})
+    assert settings.media.port == port
