@@ -24,7 +24,7 @@ export async function showNodes(api) {
   const ownId = page.nodes?.[0]?.id ?? page.about[0].id;
   const { members } = page.nodes ? await api.get("cluster/members", { limit: 1000 }) : { members: [] };
   for (const { nodeId, name, status, rttMs, self, region, zone } of members) {
-    nodes.set(nodeId, { id: nodeId, name, region, zone, ...nodes.get(nodeId), status, rttMs: self ? null : rttMs });
+    nodes.set(nodeId, { id: nodeId, name, region, zone, ...nodes.get(nodeId), status, rttMs: self || !nodes.has(nodeId) ? null : rttMs });
   }
   const all = [...nodes.values()].map((node) => ({ ...node, isOwn: node.id === ownId }));
   all.sort((one, other) => Number(other.isOwn) - Number(one.isOwn) || one.name.localeCompare(other.name, "en", { numeric: true }));
@@ -78,16 +78,17 @@ async function undrain(api, name) {
 
 /** @param {Node} node */
 function row({ name, id, version, rooms, sessions, connections, load, lagMs, draining, status = "", rttMs, isOwn, region, zone, scarcestResource, full, pipes }) {
-  const state = draining ? "draining" : status;
+  const isKnown = version !== undefined; // an unreachable node reports no numbers
+  const isSilent = status === "alive" && !isKnown; // gossip takes some seconds to notice a crash
+  const state = draining ? "draining" : isSilent ? "suspect" : status;
   /** @param {number | null | undefined} value @param {string} [unit] */
   const number = (value, unit = "") => build("td", { class: "number" }, value == null ? "–" : `${value.toLocaleString("en")}${unit}`);
   const share = Math.round((load ?? 0) / 10);
-  const isKnown = version !== undefined; // an unreachable node reports no numbers
-  return build(
+  const element = build(
     "tr",
     {},
     build("th", { scope: "row", title: id }, build("b", {}, name || id.slice(0, 12)), isOwn && caption(["this one"])),
-    build("td", {}, build("span", { class: "state", "data-state": state }, draining ? "draining" : (STATES[status] ?? status))),
+    build("td", {}, build("span", { class: "state", "data-state": state }, isSilent ? "no answer" : (STATES[state] ?? state))),
     build("td", {}, region || "–", Boolean(zone) && caption([zone])),
     number(isKnown ? (rooms ?? 0) : null),
     number(isKnown ? (sessions ?? 0) : null),
@@ -101,8 +102,15 @@ function row({ name, id, version, rooms, sessions, connections, load, lagMs, dra
     ),
     number(isKnown ? (lagMs ?? 0) : null, " ms"),
     number(rttMs == null ? null : Math.round(rttMs * 10) / 10, " ms"),
-    build("td", { class: "soft" }, version ?? "no answer"),
+    build("td", { class: "soft" }, version ?? "–"),
   );
+  // Narrow screens hide the table's head, and show each column's name in its cell.
+  for (const [index, { textContent }] of $("nodes").querySelectorAll("thead th").entries()) {
+    const cell = element.children[index];
+    cell.setAttribute("data-column", textContent);
+    cell.classList.toggle("unknown", cell.textContent === "–");
+  }
+  return element;
 }
 
 /** List the health issues of all nodes, each with its remedy. The list is hidden while there are no issues. @param {Node[]} nodes */
@@ -111,7 +119,9 @@ export function showHealthIssues(nodes) {
    * @type {Map<string, {problem: string, remedy: string, since?: number, mayWait: boolean, at: string[]}>} */
   const found = new Map();
   const hasUnreachable = nodes.some(({ status }) => status === "unreachable");
+  const runningNames = new Set(nodes.filter(({ status }) => status === "alive").map(({ name }) => name));
   for (const node of nodes) {
+    if (node.status === "dead" && runningNames.has(node.name)) continue; // a new machine has replaced the node
     for (const { kind, message, since, mayWait = false } of issuesOf(node)) {
       if (kind === "members" && hasUnreachable && node.status === "alive") continue; // unreachable nodes have their own entries
       const [problem, ...remedy] = message.split(": ");
@@ -138,6 +148,7 @@ export function showHealthIssues(nodes) {
 function issuesOf({ name, id, status, version, attention = [] }) {
   const command = `palaver force-leave ${name || id}`;
   if (status === "unreachable") return [{ kind: "members", message: `unreachable: start it again, or remove it (${command})` }];
+  if (status === "dead") return [{ kind: "members", message: "dead: start it again or replace it. A node that you have removed stays listed for some hours", mayWait: true }];
   if (status === "alive" && version === undefined) return [{ kind: "silent", message: "does not answer: look at its log, and whether its machine keeps up" }];
   return attention;
 }

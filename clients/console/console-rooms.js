@@ -44,7 +44,7 @@ export class RoomList {
     const search = $("search").value.trim();
     if (!shown.length) notes.push(search ? "No room matches." : "Nobody is in a call. For earlier meetings, enter a room's name.");
     if (this.#total > shown.length) notes.push(`These are the first ${shown.length}. A search finds the others.`);
-    if (this.#unansweredNodes.length) notes.push(`Rooms are missing: no answer from ${this.#unansweredNodes.join(", ")}.`);
+    if (this.#unansweredNodes.length) notes.push(`No answer from ${this.#unansweredNodes.join(", ")}. Rooms from there are listed once another node has taken them over.`);
     const before = search && !shown.some(({ id }) => id === search) && build("a", { href: linkTo(search) }, `What happened in “${isolated(search)}” before`);
     $("rooms-empty").replaceChildren(notes.join(" "), " ", before || "");
     $("rooms-empty").hidden = !notes.length && !before;

@@ -104,6 +104,7 @@ export class Timeline {
     slider.min = Math.min(1, events.length);
     slider.max = events.length;
     slider.value = at;
+    $("time-slider").hidden = !first;
     slider.disabled = events.length < 2;
     const last = events[at - 1];
     const label = this.#position === null ? "now" : `${formatTime(last.createdAt)}: ${sentence(last).flatMap((part) => (part ? isolated(part) : [])).join(" ")}`;
@@ -114,12 +115,14 @@ export class Timeline {
     this.#drawCounts(at, recorders);
     const lines = events.map((roomEvent, index) => ({ roomEvent, count: index + 1, isCurrent: index + 1 === at })).reverse();
     reconcile($("events"), lines, ({ roomEvent }) => roomEvent.id, (line) => this.#line(line));
-    const note = !first
-      ? "No events of this room are stored."
-      : first.event !== "room_started" && !this.#hasOlder
-        ? `Events before ${formatTime(first.createdAt)} are not stored at the room's owner.`
-        : "";
-    showText($("events-note"), note);
+    showText($("events-note"), this.#describeMissingEvents());
+  }
+
+  #describeMissingEvents() {
+    const [first] = this.events;
+    if (!first && this.#currentPeople.length) return "Earlier events are not stored at the room's owner, as after a takeover. New events appear here.";
+    if (!first) return "No events of this room are stored.";
+    return first.event === "room_started" || this.#hasOlder ? "" : `Events before ${formatTime(first.createdAt)} are not stored at the room's owner.`;
   }
 
   /** @param {{roomEvent: RoomEvent, count: number, isCurrent: boolean}} line */

@@ -7,7 +7,7 @@ import { setUpChat } from "./demo-chat.js";
 import { listenForShortcuts, setUpControls } from "./demo-controls.js";
 import { $ } from "./demo-dom.js";
 import { setUpInvitations } from "./demo-invite.js";
-import { isTextKey, withText, translate } from "./demo-language.js";
+import { currentLanguage, isTextKey, withText, translate } from "./demo-language.js";
 import { MeetingPublisher } from "./demo-meeting-publisher.js";
 import { clearNotices, dropStaleNotices, hasNotice, showNotice } from "./demo-notice.js";
 import { openPanel } from "./demo-panels.js";
@@ -21,11 +21,16 @@ import { Stage } from "./demo-stage.js";
 import { explain } from "./demo-words.js";
 import { CallController } from "./palaver-call-controller.js";
 import { DEVICES } from "./palaver-devices.js";
+import { ConnectionLost } from "./palaver-errors.js";
 
 /** @typedef {import("./palaver-call.js").Call} Call */
 
+/** Close code with which the client gives up a node that has stopped answering. */
+const SILENT_NODE = 4003;
+
 export class MeetingController extends CallController {
   /** @type {(() => void)[]} */ #cleanups = [];
+  #server;
   #redraw = () => (this.call?.state.changed(), drawAbsence(this.view.absence));
 
   /** @param {import("./palaver-call-controller.js").Where} options whose `call` applies if you create the room
@@ -36,6 +41,7 @@ export class MeetingController extends CallController {
     this.preferredKind = options.call ?? undefined;
     setUpAccessControls(client, this.guests);
     setUpChat(this.chat, client);
+    this.#server = new ServerStatus(client);
     client.on("snapshot", () => client.you && (client.you.name ||= name));
     client.on("youMoved", ({ room }) => showNotice(translate("notice.moved", { room })));
     client.on("state", ({ state }) => this.#showState(state));
@@ -97,6 +103,7 @@ export class MeetingController extends CallController {
     const key = `state.${shown}`;
     if (isTextKey(key) && $("state").dataset.shown !== shown) withText($("state"), key);
     Object.assign($("state").dataset, { state, shown });
+    if (state === "joined") this.#server.setMediaConnected(shown === "joined");
     if (state !== "closed") return;
     removeEventListener("languagechosen", this.#redraw);
     this.#tearDown();
@@ -105,6 +112,55 @@ export class MeetingController extends CallController {
 
   #tearDown() {
     for (const cleanup of this.#cleanups.splice(0)) cleanup();
+  }
+}
+
+/** Address of the node that has the page's WebSocket, and the notice after a move to another address. */
+class ServerStatus {
+  #host = "";
+  /** Start of the current reconnect by `performance.now`. NaN if the node fell silent at an unknown time. @type {number | null} */
+  #lostAt = null;
+  /** Latest move, until its media have reconnected. @type {{lostAt: number, awaitsMedia: boolean} | null} */
+  #move = null;
+
+  /** @param {import("./palaver.js").Palaver} client */
+  constructor(client) {
+    client.on("state", ({ state, error }) => {
+      if (state === "reconnecting") this.#lostAt ??= error instanceof ConnectionLost && error.code !== SILENT_NODE ? performance.now() : NaN;
+      else if (state === "joined") this.#onJoined(client.url);
+    });
+  }
+
+  /** Extend the duration in the notice by the media's reconnect. The client learns only after its resume that its media node is lost, too.
+   * @param {boolean} isConnected */
+  setMediaConnected(isConnected) {
+    if (!this.#move || !hasNotice("server")) return;
+    this.#move.awaitsMedia ||= !isConnected;
+    if (!isConnected || !this.#move.awaitsMedia) return;
+    this.#showMove(this.#move.lostAt);
+    this.#move = null;
+  }
+
+  /** @param {string} url */
+  #onJoined(url) {
+    const { host } = new URL(url, location.href);
+    const hasMoved = this.#host && host !== this.#host;
+    this.#move = hasMoved ? { lostAt: this.#lostAt ?? NaN, awaitsMedia: false } : null;
+    this.#host = host;
+    this.#lostAt = null;
+    for (const element of document.querySelectorAll(".server-address")) element.textContent = host;
+    if (this.#move) this.#showMove(this.#move.lostAt);
+  }
+
+  /** @param {number} lostAt */
+  #showMove(lostAt) {
+    const sentences = [translate("server.moved", { server: this.#host })];
+    if (!Number.isNaN(lostAt)) {
+      const seconds = Math.ceil((performance.now() - lostAt) / 100) / 10;
+      const duration = seconds.toLocaleString(currentLanguage(), { style: "unit", unit: "second", unitDisplay: "long" });
+      sentences.push(translate("server.duration", { duration }));
+    }
+    showNotice(sentences.join(" "), { topic: "server" });
   }
 }
 

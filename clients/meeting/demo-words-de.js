@@ -53,6 +53,9 @@ export default {
   "done": "Fertig",
   "cancel": "Abbrechen",
 
+  "server.label": "Server",
+  "server.moved": "Ihr Anruf läuft jetzt über den Server {server}.",
+  "server.duration": "Das Neuverbinden hat {duration} gedauert.",
   "state.connecting": "Verbinden …",
   "state.joined": "Verbunden",
   "state.blocked": "Kein Ton, kein Bild",

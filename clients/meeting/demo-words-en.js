@@ -58,6 +58,9 @@ export default {
   "cancel": "Cancel",
 
   // The bar above the tiles, and the buttons below them
+  "server.label": "Server",
+  "server.moved": "Your call has moved to the server {server}.",
+  "server.duration": "Reconnecting took {duration}.",
   "state.connecting": "Connecting…",
   "state.joined": "Connected",
   "state.blocked": "No sound or video",
@@ -120,9 +123,9 @@ export default {
   "people.count": { one: "People: only you", other: "People: {count}" },
   "people.audience": "In the audience: {count}",
   "people.sharing": "Shares a screen",
-  "people.goodLine": "Good line",
-  "people.weakLine": "Weak line",
-  "people.badLine": "Bad line",
+  "people.goodLine": "Good connection",
+  "people.weakLine": "Weak connection",
+  "people.badLine": "Bad connection",
   "people.manage": "Manage",
   "people.manageName": "Manage {name}",
   "people.showAudience": "Show the audience",

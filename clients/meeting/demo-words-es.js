@@ -53,6 +53,9 @@ export default {
   "done": "Listo",
   "cancel": "Cancelar",
 
+  "server.label": "Servidor",
+  "server.moved": "La llamada ha pasado al servidor {server}.",
+  "server.duration": "La reconexión tardó {duration}.",
   "state.connecting": "Conectando…",
   "state.joined": "Conectado",
   "state.blocked": "Sin sonido ni imagen",

@@ -53,6 +53,9 @@ export default {
   "done": "Terminé",
   "cancel": "Annuler",
 
+  "server.label": "Serveur",
+  "server.moved": "Votre appel est passé sur le serveur {server}.",
+  "server.duration": "La reconnexion a pris {duration}.",
   "state.connecting": "Connexion…",
   "state.joined": "Connecté",
   "state.blocked": "Ni son ni image",

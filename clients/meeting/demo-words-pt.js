@@ -53,6 +53,9 @@ export default {
   "done": "Pronto",
   "cancel": "Cancelar",
 
+  "server.label": "Servidor",
+  "server.moved": "Sua chamada passou para o servidor {server}.",
+  "server.duration": "A reconexão levou {duration}.",
   "state.connecting": "Conectando…",
   "state.joined": "Conectado",
   "state.blocked": "Sem som nem imagem",

@@ -313,23 +313,29 @@ async def test_admin_console_shows_health_issues_and_rejected_room_joins(browser
                 await expect(trouble).to_contain_text(told)
             there.node.undrain()
             await expect(page.locator("#attention")).to_be_hidden()
+            for width in (1280, 390):
+                await page.set_viewport_size({"width": width, "height": 900})
+                assert await page.locator("#nodes .wide").evaluate("(box) => box.scrollWidth - box.clientWidth") == 0
 
 
 async def test_admin_console_lists_the_same_health_issue_of_several_nodes_once(browser: Browser) -> None:
-    script = """async (status) => {
+    script = """async ([status, name = "c"]) => {
       const { showHealthIssues } = await import("./console-nodes.js");
       const full = { kind: "disk", message: "the disk is full: make room" };
       const gone = { kind: "members", message: "c cannot be reached: look" };
       const node = (name, ...attention) => ({ name, attention, status: "alive", version: "1" });
-      showHealthIssues([node("a", gone, full), node("b", full), { name: "c", status }]);
+      showHealthIssues([node("a", gone, full), node("b", full), { name, status }]);
       return [...document.querySelectorAll("#troubles li")].map((line) => line.innerText.split("\\n").filter(Boolean));
     }"""
     async with node_of_an_operator() as node, console(browser, node) as page:
         full = ["the disk is full", "a, b", "Make room"]
-        one, other = await page.evaluate(script, "unreachable")
+        one, other = await page.evaluate(script, ["unreachable"])
         assert [one, other[:2]] == [full, ["unreachable", "c"]]
-        cut, same, silent = await page.evaluate(script, "alive")  # from here, but not from a
+        cut, same, silent = await page.evaluate(script, ["alive"])  # from here, but not from a
         assert [cut, same, silent[:2]] == [["c cannot be reached", "a", "Look"], full, ["does not answer", "c"]]
+        *_, dead = await page.evaluate(script, ["dead"])
+        assert dead[:2] == ["dead", "c"]
+        assert await page.evaluate(script, ["dead", "b"]) == [cut, full], "a new node has the dead one's name"
 
 
 async def test_admin_console_timeline_has_no_duplicate_events_after_a_room_moves_to_another_node(

@@ -48,6 +48,8 @@ async def test_meeting_page_on_a_phone_shows_name_field_and_join_button_without_
     anna = await guest(meeting)
     page = anna.page
     await expect(page.locator("#lobby-devices select").first).to_be_visible()
+    devices, language = [await page.locator(part).bounding_box() for part in ("#lobby-devices", ".way-in .languages")]
+    assert devices and language and devices["y"] < language["y"]
     for size in (UPRIGHT, ON_ITS_SIDE):
         await page.set_viewport_size(size)
         for field in ("#guest-name", "#join"):

@@ -5,8 +5,10 @@ from __future__ import annotations
 import re
 import sys
 from pathlib import Path
+from urllib.parse import urlsplit
 
 import pytest
+from playwright.async_api import Page, expect
 
 from harness.browsers.browser import join_link
 from harness.browsers.meeting_page import Meeting, join_as_two_people, wait_for_mutual_video
@@ -29,17 +31,39 @@ async def test_two_guests_see_each_other_on_the_html_example_of_the_readme(meeti
 
 
 @pytest.mark.release
-async def test_the_meeting_pages_keep_their_call_when_the_second_node_is_killed(
+async def test_meeting_page_and_console_show_that_the_call_survives_the_killed_node(
     meeting: Meeting, tmp_path: Path
 ) -> None:
     join, _, kill = commands("Kill a node during a call")
     with terminal(tmp_path) as first_terminal, terminal(tmp_path) as second_terminal:
         first = first_terminal.start_dev_node(MAKE_RUN)
         second = second_terminal.start_dev_node(join.replace("127.0.0.1:7882", first["gossip"]))
-        people = [
-            await meeting.open(join_link(node["http"], node[name], "demo", "node", True), name)
-            for name, node in (("alice", second), ("bob", first))
-        ]
-        await wait_for_mutual_video(*people)
+        alice = await meeting.open(join_link(second["http"], second["alice"], "demo", "node", True), "alice")
+        await expect(alice.page.locator("#server")).to_have_text(f"Server {urlsplit(second['gateway']).netloc}")
+        bob = await meeting.open(join_link(first["http"], first["bob"], "demo", "node", True), "bob")
+        await wait_for_mutual_video(alice, bob)
+        console = (await meeting.open(f"{first['http']}/console")).page
+        await console.get_by_label("Admin token").fill(first["admin_token"])
+        await console.keyboard.press("Enter")
+        await expect(console.locator("#room-list")).to_contain_text("dev-2")
+
         second_terminal.run(f"{kill}; wait $! || true")
-        await wait_for_mutual_video(*people)
+        survivor = urlsplit(first["gateway"]).netloc
+        await expect(alice.page.locator("#notice")).to_contain_text(re.compile(rf"moved .*{survivor}.* took .*second"))
+        await expect(alice.page.locator("#server")).to_have_text(f"Server {survivor}")
+        assert "moved" not in await bob.page.inner_text("#notice")
+        await wait_for_mutual_video(alice, bob)
+        await expect(console.locator("#rooms-empty")).to_contain_text("No answer from dev-2")
+        await expect(console.locator("#node-rows")).to_contain_text("unreachable")
+        second_terminal.run(".venv/bin/palaver force-leave dev-2")  # saves the wait until gossip declares the death
+        await expect_dead_node_and_surviving_room(console)
+
+
+async def expect_dead_node_and_surviving_room(console: Page) -> None:
+    row = console.locator("#node-rows tr", has_text="dev-2")
+    await expect(row.locator("td:not(.unknown)")).to_have_text(["dead", "local"])
+    await expect(console.locator("#troubles li", has_text="dead")).to_contain_text("dev-2")
+    await expect(console.locator("#rooms-empty")).to_be_hidden()
+    await console.click("#room-list a")
+    await expect(console.locator("#events-note")).to_contain_text("as after a takeover")
+    await expect(console.locator("#moment")).to_be_hidden()

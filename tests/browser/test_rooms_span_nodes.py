@@ -66,6 +66,7 @@ async def test_a_call_survives_killed_nodes_and_only_their_own_clients_reconnect
             await asyncio.to_thread(poll_until, lambda: successor(cluster))
             first.process.kill()  # which carries the pictures, too: anna came first
             await says(anna, "Reconnecting…", "Reconnecting media…", "Connected")
+            await anna.page.locator(".notice", has_text="Reconnecting took").wait_for()
             assert "Reconnecting…" not in await says(ben, "Reconnecting media…")
             await wait_for_mutual_video(*people)
             await asyncio.gather(anna.wait_for_audio("ben"), ben.wait_for_audio("anna"))

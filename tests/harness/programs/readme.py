@@ -63,6 +63,7 @@ class Terminal:
             "gossip": r"--join (\S+)",
             "alice": r"^alice .*#token=([^&]+)",
             "bob": r"^bob .*#token=([^&]+)",
+            "admin_token": r"with the admin token (\S+)",
             "code": r"join as guests .*#(\S+)",
         }
         return {name: re.findall(pattern, welcome, re.MULTILINE)[0] for name, pattern in patterns.items()}
