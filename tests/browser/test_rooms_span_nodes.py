@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import signal
 from pathlib import Path
 
 import pytest
@@ -70,6 +71,22 @@ async def test_a_call_survives_killed_nodes_and_only_their_own_clients_reconnect
             assert "Reconnecting…" not in await says(ben, "Reconnecting media…")
             await wait_for_mutual_video(*people)
             await asyncio.gather(anna.wait_for_audio("ben"), ben.wait_for_audio("anna"))
+
+
+@pytest.mark.release
+async def test_meeting_page_reports_a_move_from_a_frozen_node_without_a_duration(
+    meeting: Meeting, tmp_path: Path
+) -> None:
+    with process_cluster(tmp_path, "ab", *FLAGS) as cluster:
+        anna = await meeting.open(link(cluster.nodes["a"], "anna"), "anna")
+        await anna.wait_until_connected(1)
+        ben = await meeting.open(link(cluster.nodes["b"], "ben"), "ben")
+        await wait_for_mutual_video(anna, ben)
+        cluster.nodes["b"].process.send_signal(signal.SIGSTOP)
+        try:
+            assert "took" not in await ben.page.locator(".notice", has_text="has moved").inner_text()
+        finally:
+            cluster.nodes["b"].process.kill()
 
 
 def successor(cluster: ProcessCluster) -> str | None:
