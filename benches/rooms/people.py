@@ -217,7 +217,11 @@ def compare(chosen: argparse.Namespace) -> Iterator[Row]:
 
 def describe_durations(histograms: Iterator[Buckets]) -> str:
     durations = latency_of(sorted(bucket for histogram in histograms for bucket in histogram))
-    return "none" if durations is None else f"{durations.p50:,.1f}; {durations.p99:,.0f}; {durations.max:,.0f} ms"
+    if durations is None:
+        return "none"
+    if durations.p50 >= 1000:
+        return "; ".join(f"{ms / 1000:.1f}" for ms in (durations.p50, durations.p99, durations.max)) + " s"
+    return f"{durations.p50:,.1f}; {durations.p99:,.0f}; {durations.max:,.0f} ms"
 
 
 def busy_share(server: CallNode, load: CallLoad) -> float:
