@@ -190,7 +190,7 @@ rolling-restart: $(VENV)/.release ## restart three nodes under the full load of 
 # benches/targets.py has the program of each benchmark.
 MEASURE = @$(BIN)/python -m benches.program $@ $(if $(EARLIER),--earlier $(EARLIER)) $(ARGS)
 
-bench: $(VENV)/.release ## measure the costs and rates of the README beside Centrifugo, in about six minutes once built; writes tables and a chart to target/bench
+bench: $(VENV)/.release ## measure the costs and rates of a node beside Centrifugo, in about six minutes once built; writes tables and a chart to target/bench
 	$(MEASURE)
 
 bench-page: $(VENV)/.release ## measure all tables of the manual at one commit, in about an hour (needs root, ip, nft, go, node, chromium; ARGS=bench-rooms repeats one)

@@ -109,8 +109,9 @@ def example_marks() -> list[tuple[str, str]]:
 GENERATED: Final[dict[tuple[str, str], Callable[[], str]]] = {
     ("protocol.md", "tables"): tables,
     ("load-testing.md", "video"): capacity.video_table,
-    ("../README.md", "figures"): headlines.readme_figures,
-    ("../README.md", "comparisons"): headlines.readme_comparisons,
+    ("../README.md", "node"): headlines.readme_node,
+    ("../README.md", "core"): headlines.readme_core,
+    ("benchmarks.md", "summary"): headlines.summary,
     ("settings.md", "live"): live_settings,
     ("settings.md", "settings"): all_settings,
     ("building-on.md", "packages"): packages,

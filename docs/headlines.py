@@ -1,82 +1,126 @@
-"""Figures of the README, copied from the tables that the benchmarks write.
+"""Figures of the README and the manual's summary of wins and losses, copied from the tables that the benchmarks write.
 
-A sentence whose rows are missing is left out, because `make bench-page` replaces the tables one by one.
+A row or sentence whose figures are missing is left out, because `make bench-page` replaces the tables one by one.
 """
 
 from __future__ import annotations
 
 import re
 import textwrap
-from collections.abc import Iterator
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Final, NamedTuple
 
 DOCS: Final = Path(__file__).parent
-RATE, CPU = "rate", "CPU time"
+VERDICTS: Final = ("better", "level", "worse")
+
+
+class Comparison(NamedTuple):
+    """Figures of one row, as its table has rounded them. The ratio is Palaver's figure divided by the rival's."""
+
+    ours: str
+    theirs: str
+    ratio: str
+    verdict: str
 
 
 class Quantity(NamedTuple):
-    """Rows of a table that compare Palaver with a rival. Their last column is Palaver's figure divided by the rival's."""
+    """Rows of a table that compare Palaver with a rival."""
 
     title: str
     section: str
     label: str
     """Regular expression that the labels of the rows contain."""
     rival: str
-    unit: str
-    """Noun for the figures. More is better only for `RATE`."""
+    is_rate: bool = False
+    """Whether a higher figure is better."""
 
-    def ratios(self) -> list[str]:
-        """Return the ratios as the table has rounded them."""
+    def comparisons(self) -> list[Comparison]:
         head, *rows = table_of(self.section) or [[]]
         return [
-            row[-1].split()[0]
+            Comparison(row[1], row[2].rpartition(": ")[2], row[-1].split()[0], self._verdict(row[-1]))
             for row in rows
             if re.search(self.label, row[0]) and self.rival in head[2] + row[2] and row[-1]
         ]
 
-    def describe_loss(self) -> str:
-        """Return the title with Palaver's worst ratio, or "" if Palaver is behind in no row."""
-        ratios, is_rate = self.ratios(), self.unit == RATE
-        worst = (min if is_rate else max)(ratios, key=float, default="1")
-        if float(worst) >= 1 if is_rate else float(worst) <= 1:
-            return ""
-        limit = ("down to " if is_rate else "up to ") * (len(ratios) > 1)
-        return f"{self.title} ({limit}{worst} times {self.rival}'s {self.unit})"
+    def link(self, folder: Path) -> str:
+        """Return the title as a link from a page in `folder` to the heading above the table."""
+        page = page_of(self.section)
+        heading = re.findall(r"^#+ (.+)", page.read_text("utf-8").partition(f"<!-- {self.section} -->")[0], re.M)[-1]
+        return f"[{self.title}]({page.relative_to(folder)}#{heading.lower().replace(' ', '-')})"
+
+    def _verdict(self, cell: str) -> str:
+        """Judge a ratio with its optional range, such as "1.1 (0.96 to 1.2)"."""
+        ratios = [float(number.replace(",", "")) for number in re.findall(r"\d[\d,.]*", cell)]
+        if min(ratios) <= 1 <= max(ratios):
+            return "level"
+        return "better" if (ratios[0] > 1) == self.is_rate else "worse"
 
 
-SET_UP: Final = Quantity("set-ups", "servers", "CPU per person to set up", "LiveKit", CPU)
-PACKET: Final = Quantity("packets", "servers", "CPU per packet", "LiveKit", CPU)
-BROADCAST: Final = Quantity("broadcasts", "broadcasts", "CPU per delivery of 1 KiB", "Zenoh", CPU)
-QUANTITIES: Final = (
-    Quantity("messages per second", "rates", "messages", "Centrifugo", RATE),
-    Quantity("joins per second", "rates", "joins", "Centrifugo", RATE),
-    Quantity("messages at any delay", "machines", "at any delay", "Centrifugo", RATE),
-    Quantity("sessions", "machines", "memory", "Centrifugo", "memory"),
-    Quantity("rooms of 50", "servers", "rooms of 50", "Centrifugo", CPU),
-    SET_UP,
-    PACKET,
-    Quantity("connecting to a call", "servers", "time to connect|time until all tracks", "LiveKit", "time"),
-    Quantity("signaling of a call", "servers", "signaling that each receives", "LiveKit", "bytes"),
-    *(
-        BROADCAST._replace(title=f"broadcasts of {size}", label=f"CPU per delivery of {size}")
-        for size in ("100 B", "1 KiB", "64 KiB")
-    ),
-    Quantity("methods inside a web server", "web", "call", "python-socketio", CPU),
-    Quantity("changes of a shared map", "shared-map", "bytes per change", "chitchat", "bytes"),
-    Quantity("declaring a crashed node dead", "serf", "dead", "Serf", "time"),
-    Quantity("traffic among 20 idle nodes", "serf", "bytes sent", "Serf", "bytes"),
-    Quantity("the work of an idle node", "serf", "CPU per node, whole", "Serf", CPU),
-    Quantity("the size of an idle node", "serf", "memory", "Serf", "memory"),
+PACKET: Final = Quantity("CPU per forwarded media packet", "servers", "CPU per packet", "LiveKit")
+MESSAGES: Final = Quantity("messages a second", "rates", "messages", "Centrifugo", is_rate=True)
+CALL: Final = Quantity("CPU for the signaling of a ten-minute call", "costs", "whole call", "Centrifugo")
+RARE_PINGS: Final = Quantity("… if Centrifugo pings only every 25 s", "machines", "whole call", "Centrifugo")
+BROADCASTS: Final = tuple(
+    Quantity(f"CPU per broadcast of {size} and reader", "broadcasts", f"CPU per delivery of {size}", "Zenoh")
+    for size in ("100 B", "1 KiB", "64 KiB")
 )
-"""Comparisons in which the README names every loss, besides those in its table."""
+DEATH: Final = Quantity("time to declare a crashed node dead", "serf", "dead", "Serf")
+IDLE_TRAFFIC: Final = Quantity("traffic of an idle node among 20", "serf", "bytes sent", "Serf")
+
+NODE_HEADLINES: Final = (
+    PACKET,
+    MESSAGES._replace(title="messages a second, 99 % within 100 ms", label="messages, one core"),
+    Quantity("memory per connected person", "machines", "memory per session, one node", "Centrifugo"),
+    CALL,
+    RARE_PINGS,
+    Quantity("CPU when a person leaves", "costs", "leave, one node", "Centrifugo"),
+)
+CORE_HEADLINES: Final = (
+    Quantity("CPU per change of a busy shared map", "shared-map", "ten writers: CPU", "chitchat"),
+    *BROADCASTS[:2],
+    DEATH,
+    IDLE_TRAFFIC,
+)
+QUANTITIES: Final = (
+    CALL,
+    RARE_PINGS,
+    Quantity("CPU per second in a call", "costs", "second of a person", "Centrifugo"),
+    RARE_PINGS._replace(label="second of a person"),
+    *(Quantity(f"CPU per {work}", "costs", work, "Centrifugo") for work in ("set-up", "message", "join", "leave")),
+    MESSAGES,
+    Quantity("… at any delay", "machines", "at any delay", "Centrifugo", is_rate=True),
+    Quantity("joins a second", "rates", "joins", "Centrifugo", is_rate=True),
+    Quantity("memory per session", "machines", "memory", "Centrifugo"),
+    Quantity("CPU in rooms of 50", "servers", "rooms of 50", "Centrifugo"),
+    Quantity("CPU to set up a video call", "servers", "CPU per person to set up", "LiveKit"),
+    PACKET,
+    Quantity("time to connect and get all tracks", "servers", "time to connect|time until all tracks", "LiveKit"),
+    Quantity("bytes of a call's signaling", "servers", "signaling that each receives", "LiveKit"),
+    Quantity("CPU per method inside a web server", "web", "call", "python-socketio"),
+    *BROADCASTS,
+    Quantity("CPU per change of a shared map", "shared-map", "CPU per change", "chitchat"),
+    Quantity("bytes per change of a shared map", "shared-map", "bytes per change", "chitchat"),
+    Quantity("time until a shared map converges", "shared-map", "time to converge", "chitchat"),
+    Quantity("time to find a crashed node unreachable", "serf", "unreachable", "Serf"),
+    DEATH,
+    IDLE_TRAFFIC,
+    Quantity("CPU of an idle node", "serf", "CPU per node, whole", "Serf"),
+    Quantity("memory of an idle node", "serf", "memory", "Serf"),
+)
+"""Rows of the manual's summary."""
+
+
+def page_of(section: str) -> Path:
+    """Return the page that has the marks of a section."""
+    pages = (DOCS / "benchmarks.md", *DOCS.glob("benchmarks/*.md"))
+    (page,) = (page for page in pages if f"<!-- {section} -->\n" in page.read_text("utf-8"))
+    return page
 
 
 def text_of(section: str) -> str:
     """Return the text between the marks of a section."""
-    pages = (DOCS / "benchmarks.md", *DOCS.glob("benchmarks/*.md"))
-    manual = "".join(page.read_text("utf-8") for page in pages)
-    return manual.split(f"<!-- {section} -->\n")[1].partition(f"<!-- /{section} -->")[0]
+    return page_of(section).read_text("utf-8").split(f"<!-- {section} -->\n")[1].partition(f"<!-- /{section} -->")[0]
 
 
 def table_of(section: str) -> list[list[str]]:
@@ -91,66 +135,58 @@ def table_of(section: str) -> list[list[str]]:
 
 def row_of(section: str, label: str) -> dict[str, str]:
     """Return the cells of the first row whose label starts with `label`, by the heads of their columns. It may be empty."""
-    head, *rows = table_of(section)
+    head, *rows = table_of(section) or [[]]
     return next((dict(zip(head, row, strict=True)) for row in rows if row[0].startswith(label)), {})
 
 
-def readme_figures() -> str:
-    """Return the costs of `make bench` without their ranges, the rates of one core, and their chart."""
-    if not table_of("costs"):
-        return text_of("costs").strip()
-    origin, costs, *warnings = text_of("costs").strip().split("\n\n")
-    processor = origin.split(", ")[3].partition(" (")[0]
-    messages, joins = (row_of("rates", f"{operation}, one core") for operation in ("messages", "joins"))
-    rate_notes = text_of("rates").strip().split("\n\n")[2]
-    summary = (
-        f"The times include all processes, which share one core ({processor}). On that core, one node"
-        f" [serves](docs/benchmarks.md#rates) {messages['Palaver']} messages or {joins['Palaver']} joins a second,"
-        f" and Centrifugo {messages['Centrifugo']} or {joins['Centrifugo']}. {rate_notes}"
-    )
-    chart = "![delay against served rate](docs/load.svg)"
-    return "\n\n".join([re.sub(r" \([\d.]+ to [\d.]+\)", "", costs), *warnings, fill(summary), chart])
-
-
-def readme_comparisons() -> str:
-    """Return a list with the costs of calls and broadcasts, the pauses after failures, and the losses."""
-    items = [fill(f"- {item}", indent="  ") for item in (*_costs(), *_failures())]
-    losses = [f"    - {loss}" for quantity in QUANTITIES if (loss := quantity.describe_loss())]
-    heading = "- **Palaver loses** where the table's ratio is above 1" + (", and in:" if losses else ".")
-    return "\n".join([*items, heading, *losses])
-
-
-def fill(text: str, indent: str = "") -> str:
-    return textwrap.fill(text, 140, subsequent_indent=indent, break_long_words=False, break_on_hyphens=False)
-
-
-def _costs() -> Iterator[str]:
-    for set_up, packet in zip(SET_UP.ratios(), PACKET.ratios(), strict=False):
-        yield (
-            f"**[Video calls](docs/benchmarks/servers.md)** need {set_up} times LiveKit's CPU time to set up,"
-            f" and {packet} times per packet."
-        )
-    for ratio in BROADCAST.ratios():
-        yield f"**[Broadcasts](docs/benchmarks/core.md)** of 1 KiB to four processes need {ratio} times Zenoh's CPU time."
-
-
-def _failures() -> Iterator[str]:
+def readme_node() -> str:
+    """Return the node's table, the warnings of `make bench`, and the pause after the loss of a machine."""
+    paragraphs = [_headline_table("the node", NODE_HEADLINES), *text_of("costs").strip().split("\n\n")[2:]]
     pauses = [row_of("networks", label).get("Palaver", "") for label in ("Production cluster", "… if the pages")]
     if all(pauses):
         usual, with_proxy = (pause.split()[0] for pause in pauses)
-        yield (
-            "**[Failures](docs/benchmarks/networks.md#failures-during-a-call)**: when the production cluster loses the machine"
-            f" with a call's room, sockets and media, the sound in Chromium pauses for {usual} s, or for {with_proxy} s if the"
-            " pages also used that machine's proxy."
+        paragraphs.append(
+            fill(
+                "When a cluster loses a call's machine, the sound [pauses](docs/benchmarks/networks.md#failures-during-a-call)"
+                f" for {usual} s, or for {with_proxy} s if the browsers also used that machine's proxy."
+            )
         )
-    ours, livekit = (
-        row_of("overload-loss", f"killed, {kind}") for kind in ("with SFU connections", "LiveKit's clients")
-    )
-    if ours and livekit:
-        yield (
-            "**[Calls recover](docs/benchmarks/failures.md#the-loss-of-a-busy-node)**:"
-            f" after one of three nodes at {ours['load']} load is killed, {ours['people']} people need"
-            f" {ours['everybody back']} to negotiate all tracks. With LiveKit's client, {livekit['people']} people at"
-            f" {livekit['load']} load need {livekit['everybody back']}. Each event loop has a tenth of a core, and no media"
-            " packets flow."
+    return "\n\n".join(paragraphs)
+
+
+def readme_core() -> str:
+    """Return the core's table, and its rate of broadcasts."""
+    paragraphs = [_headline_table("the gossip core", CORE_HEADLINES)]
+    if rate := row_of("broadcasts", "… messages of 100 B a second").get("Palaver"):
+        paragraphs.append(
+            f"One process broadcasts {rate.split()[0]} messages of 100 B a second to four readers on the same machine."
         )
+    return "\n\n".join(paragraphs)
+
+
+def summary() -> str:
+    """Return a table with the ratios of all quantities, sorted into columns by their verdicts."""
+    rows = []
+    for quantity in QUANTITIES:
+        if comparisons := quantity.comparisons():
+            ratios = (", ".join(row.ratio for row in comparisons if row.verdict == verdict) for verdict in VERDICTS)
+            rows.append([quantity.link(DOCS), quantity.rival, *ratios])
+    return _table(["quantity", "beside", *VERDICTS], rows)
+
+
+def fill(text: str) -> str:
+    return textwrap.fill(text, 140, break_long_words=False, break_on_hyphens=False)
+
+
+def _headline_table(subject: str, quantities: Iterable[Quantity]) -> str:
+    rows = []
+    for quantity in quantities:
+        for ours, theirs, ratio, verdict in quantity.comparisons():
+            result = verdict if verdict == "level" else f"{verdict} ({ratio} ×)"
+            rows.append([quantity.link(DOCS.parent), ours, f"{quantity.rival}: {theirs}", result])
+    return _table([subject, "Palaver", "beside", "Palaver is"], rows)
+
+
+def _table(head: list[str], rows: list[list[str]]) -> str:
+    first, *lines = (f"| {' | '.join(cells)} |" for cells in (head, *rows))
+    return "\n".join([first, "|---" * len(head) + "|", *lines])

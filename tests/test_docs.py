@@ -228,7 +228,7 @@ def test_livekit_negotiations_are_paced_at_the_documented_share_of_the_byte_rate
 
 @EVERY_PAGE
 def test_only_the_pages_about_upgrades_and_benchmarks_name_earlier_releases(page: Path) -> None:
-    if page.name != "upgrading.md" and page.parent.name != "benchmarks":
+    if page.name != "older-releases.md" and page.parent.name != "benchmarks":
         named = r"\b(?:[Rr]eleases?|Palaver|runs?|(?:[Nn]odes?|[Cc]lients?|[Mm]embers?) of)\s0\.[1-4]\b"
         assert re.findall(named, page.read_text("utf-8")) == []
 
@@ -249,8 +249,9 @@ def test_every_documented_test_file_exists(page: Path) -> None:
 @pytest.mark.parametrize(
     ("page", "name"),
     [
-        ("../README.md", "figures"),
-        ("../README.md", "comparisons"),
+        ("../README.md", "node"),
+        ("../README.md", "core"),
+        ("benchmarks.md", "summary"),
         ("settings.md", "live"),
         ("settings.md", "settings"),
         ("building-on.md", "packages"),

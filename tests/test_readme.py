@@ -34,22 +34,20 @@ def test_readme_deploys_a_node_with_the_tested_commands_of_the_page_for_one_serv
     assert len(commands.splitlines()) <= 6
 
 
-def test_readme_has_the_costs_of_the_benchmarks_page_and_each_beside_centrifugo() -> None:
-    rows = re.findall(r"^\| ([^|]+) \| ([\d,]+ µs) \| ([\d,]+ µs) \| ([\d.]+) \|$", README, re.MULTILINE)
-    measured = import_program("headlines", "docs").table_of("costs")[1:]
-    assert rows == [(*cells, ratio.partition(" ")[0]) for *cells, ratio in measured]
-
-
-def test_readme_finds_the_rows_of_all_its_comparisons_and_failures() -> None:
+def test_readme_and_summary_find_the_rows_of_all_their_figures() -> None:
     headlines = import_program("headlines", "docs")
+    shown = (*headlines.NODE_HEADLINES, *headlines.CORE_HEADLINES)
     # The release check requires that every table has been written.
-    measured = [quantity for quantity in headlines.QUANTITIES if headlines.table_of(quantity.section)]
-    assert [quantity.title for quantity in measured if not quantity.ratios()] == []
-    for subject in ("Video calls", "Broadcasts", "Failures", "Calls recover"):
-        assert subject in headlines.readme_comparisons()
+    measured = [quantity for quantity in (*shown, *headlines.QUANTITIES) if headlines.table_of(quantity.section)]
+    assert [quantity.title for quantity in measured if not quantity.comparisons()] == []
+    assert [quantity.title for quantity in shown if len(quantity.comparisons()) > 1] == []
+    assert "pauses" in headlines.readme_node()
+    assert "a second to four readers" in headlines.readme_core()
 
 
-def test_readme_names_a_loss_for_a_lower_rate_or_a_higher_cost(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_comparison_has_a_winner_only_if_its_range_excludes_one(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     headlines = import_program("headlines", "docs")
     (tmp_path / "benchmarks.md").write_text(
         "<!-- work -->\n"
@@ -57,17 +55,19 @@ def test_readme_names_a_loss_for_a_lower_rate_or_a_higher_cost(tmp_path: Path, m
         "| joins, one core | 4 | Other: 1 | 4.0 |\n"
         "|  |  | Rival: 2 | 2.0 (1.9 to 2.1) |\n"
         "| joins, four cores | 1 | Rival: 2 | 0.50 |\n"
+        "| joins, six cores | 6 | Rival: 5 | 1.2 (0.96 to 1.3) |\n"
+        "| joins, eight cores | 4 | Rival: 5 | 0.80 (0.73 to 1.0) |\n"
         "| joins, three nodes | 1 | Rival: none |  |\n"
         "<!-- /work -->"
     )
     monkeypatch.setattr(headlines, "DOCS", tmp_path)
 
-    def loss(label: str, unit: str) -> str:
-        return headlines.Quantity("joins", "work", label, "Rival", unit).describe_loss()
-
-    assert loss("joins", headlines.RATE) == "joins (down to 0.50 times Rival's rate)"
-    assert loss("one core", headlines.CPU) == "joins (2.0 times Rival's CPU time)"
-    assert loss("one core", headlines.RATE) == loss("four cores", headlines.CPU) == ""
+    costs, rates = (
+        headlines.Quantity("", "work", "joins", "Rival", is_rate).comparisons() for is_rate in (False, True)
+    )
+    assert [row.verdict for row in costs] == ["worse", "better", "level", "level"]
+    assert [row.verdict for row in rates] == ["better", "worse", "level", "level"]
+    assert costs[1] == ("1", "2", "0.50", "better")
 
 
 def prose(page: Path) -> str:

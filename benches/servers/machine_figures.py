@@ -132,7 +132,7 @@ class Results:
         self.set_up_millis: dict[str, list[float]] = {}
 
     def costs_table(self) -> list[Row]:
-        """Return the rows of the README."""
+        """Return the rows of docs/benchmarks.md."""
         return [
             row
             for series in self._costs("{}")

@@ -34,7 +34,7 @@ async def test_two_guests_see_each_other_on_the_html_example_of_the_readme(meeti
 async def test_meeting_page_and_console_show_that_the_call_survives_the_killed_node(
     meeting: Meeting, tmp_path: Path
 ) -> None:
-    join, _, kill = commands("Kill a node during a call")
+    join, _, kill, _ = commands("Kill a node during a call")
     with terminal(tmp_path) as first_terminal, terminal(tmp_path) as second_terminal:
         first = first_terminal.start_dev_node(MAKE_RUN)
         second = second_terminal.start_dev_node(join.replace("127.0.0.1:7882", first["gossip"]))

@@ -21,7 +21,7 @@ MAKE_RUN, MAKE_TEST = (f"{command} {WITHOUT_BUILDS}" for command in commands())
 
 
 async def test_readme_failover_demo_keeps_its_call_when_one_of_two_nodes_is_killed(tmp_path: Path) -> None:
-    join, list_rooms, kill = commands("Kill a node during a call")
+    join, list_rooms, kill, list_again = commands("Kill a node during a call")
     with terminal(tmp_path) as first_terminal, terminal(tmp_path) as second_terminal:
         first = first_terminal.start_dev_node(MAKE_RUN)
         second = second_terminal.start_dev_node(join.replace("127.0.0.1:7882", first["gossip"]))
@@ -33,7 +33,7 @@ async def test_readme_failover_demo_keeps_its_call_when_one_of_two_nodes_is_kill
             await bob.join("demo")
             videos = [await send_video(alice, bob), await send_video(bob, alice)]
             second_terminal.run("grep --quiet media/_engine /proc/$!/maps")  # the node has loaded the native engine
-            assert re.search(r"^demo +\S+ +\S+ +2 ", await asyncio.to_thread(second_terminal.run, list_rooms), re.M)
+            assert re.search(r"^demo +dev-2 +\S+ +2 ", await asyncio.to_thread(second_terminal.run, list_rooms), re.M)
             seat = alice.room.you.id
 
             await asyncio.to_thread(second_terminal.run, kill)
@@ -42,6 +42,7 @@ async def test_readme_failover_demo_keeps_its_call_when_one_of_two_nodes_is_kill
                 await video.wait_for_frames(30)
             assert alice.room.you.id == seat
             assert seat in bob.room.peers
+            assert re.search(r"^demo +dev ", await asyncio.to_thread(second_terminal.run, list_again), re.M)
 
 
 def test_node_that_runs_the_debug_build_of_the_tests_says_so(tmp_path: Path) -> None:
