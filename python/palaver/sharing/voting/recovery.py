@@ -26,35 +26,39 @@ class Recovery:
     def __init__(self, consensus: Consensus, clock: Callable[[], float]) -> None:
         self._consensus = consensus
         self._clock = clock
+        self.is_busy = False
         self._doubt = "", 0
-        """Reason to doubt the log, and the log's term."""
-        self._doubted_since = 0.0
+        """Latest reason to doubt the log, and the log's term at that time."""
+        self._doubted_since = self._doubted_until = 0.0
         self.dismissed: set[int] = set()
         """Missing voters that have ended for good, by the operator's word."""
         self._replaced_at = 0.0
         self._replaced_names: set[str] = set()
         """Names of the voters that were missing when the operator replaced the list."""
 
-    @property
-    def is_busy(self) -> bool:
-        return bool(self._doubt[0])
-
     def advance(self) -> bool:
         """Discard the log or begin a generation if that is due. Return whether the view needs a refresh."""
-        consensus, now = self._consensus, self._clock()
+        consensus = self._consensus
         if (log := consensus.log) is None:
-            self._doubt = "", 0
+            self.is_busy = False
             return False
-        if (doubt := (self._why_doubtful(), log.term)) != self._doubt:
-            self._doubt, self._doubted_since = doubt, now
-        patience = DOUBT_SECONDS + DOUBT_WRITES * consensus.write_seconds
-        if log.failure or (self.is_busy and now >= self._doubted_since + patience):
-            consensus.discard_log(log.failure or self._doubt[0])
+        doubt = self._why_doubtful()
+        self.is_busy = bool(doubt)
+        if log.failure or (doubt and self._has_lasted(doubt, log.term)):
+            consensus.discard_log(log.failure or doubt)
         elif self.is_possible and self._have_all_discarded() and consensus.is_founder:
             consensus.found(voters_among(len(consensus.candidates)))
         else:
             return False
         return True
+
+    def _has_lasted(self, doubt: str, term: int) -> bool:
+        """Record a doubt. Short pauses count as part of it, because a machine that discards its log is absent for one write."""
+        now, patience = self._clock(), DOUBT_SECONDS + DOUBT_WRITES * self._consensus.write_seconds
+        if (doubt, term) != self._doubt or now > self._doubted_until + patience / 3:
+            self._doubt, self._doubted_since = (doubt, term), now
+        self._doubted_until = now
+        return now >= self._doubted_since + patience
 
     @property
     def is_possible(self) -> bool:
