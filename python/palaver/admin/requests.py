@@ -18,6 +18,7 @@ from palaver.admin.operation import Operation, OperationCall
 from palaver.protocol.codec import JSON, MAX_NESTING, json_nests_deeper, normalize_text, split_path
 from palaver.protocol.errors import ExceededLimit, ProtocolError
 from palaver.rooms.rights import Claims
+from palaver.storage.disk_access import DiskTimeoutError
 from palaver.tasks import TaskSet
 
 log = logging.getLogger(__name__)
@@ -124,7 +125,9 @@ def log_internal_error(operation: Operation) -> ProtocolError:
 
 
 def failure_response(operation: Operation, error: Exception) -> AdminResponse:
-    """Return the response for the exception that is being handled. Any exception but ProtocolError is an internal error."""
+    """Return the response for the exception that is being handled. Any unexpected exception is an internal error."""
+    if isinstance(error, DiskTimeoutError):  # the log has the path, which a client must not learn
+        error = ProtocolError("unavailable", str(error.strerror))
     return error_response(error if isinstance(error, ProtocolError) else log_internal_error(operation))
 
 

@@ -10,6 +10,7 @@ import ssl
 import time
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager, suppress
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -31,6 +32,8 @@ from palaver.gateway.client_hello import ACME_PROTOCOL
 from palaver.net.http_client import HttpClient, HttpResponse
 from palaver.net.outgoing import RequestFailed
 from palaver.settings import Settings, Worker
+from palaver.storage.disk_access import accesses_disk
+from palaver.storage.disk_threads import PolledFile, on_disk
 from palaver.storage.private_file import write_private
 from palaver.tasks import cancel_and_wait, run_in_daemon_thread
 from palaver.timeouts import timeout_after
@@ -93,6 +96,8 @@ class CertificateManager:
         self._retry_at = self._ask_advice_at = -math.inf
         self._no_record_since: float | None = None
         self._retry_seconds = RETRY_SECONDS[0]
+        files = self._store.certificate_file, self._store.history_file, self._store.challenge_file
+        self._polled = {file: PolledFile(file, partial(_file_version, file), _file_version(file)) for file in files}
         gateway.expect_certificate(self._prepare_handshake)
         with suppress(SettingsError):  # `run` reports the error
             self._load_changed_files()
@@ -118,7 +123,7 @@ class CertificateManager:
 
     async def run(self) -> None:
         """Keep the certificate current until cancelled."""
-        self._remove_challenge()
+        await self._remove_challenge()
         while True:
             try:
                 await self._check()
@@ -168,7 +173,7 @@ class CertificateManager:
         """Load the files that have changed. Raises SettingsError."""
         store = self._store
         for file, load in ((store.certificate_file, self._load_certificate), (store.history_file, self._load_history)):
-            if (version := _file_version(file)) != self._versions.get(file):
+            if (version := self._polled[file].poll()) != self._versions.get(file):
                 load()
                 self._versions[file] = version
 
@@ -186,15 +191,15 @@ class CertificateManager:
     async def _record(self, history: OrderHistory) -> None:
         """Store the history. Raises SettingsError, so that nothing is ordered that a restart would forget."""
         if history != self._history:
-            await asyncio.to_thread(self._store.write_history, history)
+            await on_disk(self._store.history_file, self._store.write_history, history)
             self._history = history
-            self._versions[self._store.history_file] = _file_version(self._store.history_file)
+            self._versions[self._store.history_file] = self._polled[self._store.history_file].poll()
 
     async def _save_certificate(self, content: bytes) -> None:
         self._unsaved = content
-        await asyncio.to_thread(self._store.write_certificate, content)
+        await on_disk(self._store.certificate_file, self._store.write_certificate, content)
         self._unsaved = None
-        self._store.remove_order()
+        await on_disk(self._store.order_file, self._store.remove_order)
         self._load_changed_files()
         self._history = replace(self._history, problem="")  # the health report must not wait for the disk
         validity = self._store.parse_certificate(content).validity
@@ -202,17 +207,17 @@ class CertificateManager:
         self._local_problem, self._retry_seconds = "", RETRY_SECONDS[0]
         await self._record(self._history.with_success(self.wall_clock()))
 
-    def _remove_challenge(self) -> None:
+    async def _remove_challenge(self) -> None:
         if self.is_ordering_process:
             with suppress(OSError):
-                self._store.challenge_file.unlink()
+                await on_disk(self._store.challenge_file, self._store.challenge_file.unlink)
 
     def _prepare_handshake(self) -> ssl.SSLContext | None:
         """Return the TLS context of the pending challenge, or None. Called for each new socket, so that no worker is late."""
         if self.certificate is None and not self.is_ordering_process:
             with suppress(SettingsError):  # `run` reports the error
                 self._load_changed_files()
-        version = _file_version(self._store.challenge_file)
+        version = self._polled[self._store.challenge_file].poll()
         if version is None:
             return None
         if version != self._challenge[0]:
@@ -288,7 +293,9 @@ class CertificateManager:
         """Return the private key and the chain of a new certificate. Raises AuthorityError and SettingsError."""
         store, current = self._store, self._current_certificate()
         try:
-            await run_in_daemon_thread(session.register, await asyncio.to_thread(store.load_or_create_account_key))
+            await run_in_daemon_thread(
+                session.register, await on_disk(store.account_file, store.load_or_create_account_key)
+            )
         except AuthorityError as error:
             if error.kind != "unauthorized":
                 raise
@@ -296,7 +303,7 @@ class CertificateManager:
                 f"the account is refused: delete {store.account_file} for a new one ({error})"
             ) from error
         is_recent = self.wall_clock() < max(self._history.failures, default=0) + RECOVERY_SECONDS
-        pending = await asyncio.to_thread(store.read_order) if is_recent else None
+        pending = await on_disk(store.order_file, store.read_order) if is_recent else None
         if pending is not None and (found := await run_in_daemon_thread(session.recover, pending)):
             return found
         store.remove_order()
@@ -304,11 +311,11 @@ class CertificateManager:
         challenge = await run_in_daemon_thread(session.create_order, current.pem if current else None)
         if challenge is not None:
             try:
-                await asyncio.to_thread(write_private, store.challenge_file, challenge)
+                await on_disk(store.challenge_file, write_private, store.challenge_file, challenge)
                 await run_in_daemon_thread(session.validate)
             finally:
-                self._remove_challenge()
-        await asyncio.to_thread(store.write_order, session.pending_order)
+                await self._remove_challenge()
+        await on_disk(store.order_file, store.write_order, session.pending_order)
         return await run_in_daemon_thread(session.finalize)
 
     @asynccontextmanager
@@ -348,6 +355,7 @@ class CertificateManager:
         return AuthoritySession(self._settings.acme, send)
 
 
+@accesses_disk
 def _file_version(file: Path) -> FileVersion:
     """Return a value that changes when a file is replaced or edited, or None if the file is missing."""
     try:

@@ -31,4 +31,8 @@ def main(arguments: Sequence[str] | None = None) -> None:
         sys.exit(
             f"palaver: {error.name} is not installed. The command needs all dependencies of palaver: install it without --no-deps"
         )
+    if arguments is None:
+        from palaver.cli.disk_watchdog import start_disk_watchdog
+
+        start_disk_watchdog()
     run(arguments)

@@ -13,7 +13,7 @@ import ssl
 import urllib.error
 import urllib.request
 from collections.abc import Callable, Iterator, Mapping
-from concurrent.futures import Future, ThreadPoolExecutor
+from concurrent.futures import Future
 from contextlib import contextmanager, suppress
 from http.client import RemoteDisconnected
 from pathlib import Path
@@ -26,6 +26,7 @@ from palaver.cli.options import find_state_dir, strip_option
 from palaver.cli.output import print_error
 from palaver.errors import PalaverError, SettingsError
 from palaver.server import Admin, AdminError, AdminUnreachable, reach, side_port
+from palaver.storage.disk_access import DiskAccess, accesses_disk
 
 if TYPE_CHECKING:
     from palaver.settings import Settings
@@ -90,6 +91,7 @@ def store_connection_info(
     function that must be called with the new certificate and token after each reload. That function writes on a thread.
     Entering and leaving the context block.
     """
+    from palaver.storage.disk_threads import DiskThreads
     from palaver.storage.documents import check_document, with_version
     from palaver.storage.private_file import write_private
 
@@ -111,21 +113,23 @@ def store_connection_info(
                 "commands on this machine may not know the new certificate or admin token of the side port: %s", error
             )
 
+    def remove() -> None:
+        if _read_connection_info(path).get("pid") == os.getpid():
+            path.unlink(missing_ok=True)
+
     latest: Future[None] = Future()
 
     def renew(certificate: str, token: str) -> None:
         nonlocal latest
-        latest.cancel()  # has no effect once the write has begun
+        latest.cancel()  # a write that has begun goes on
         latest = thread.submit(rewrite, certificate, token)
 
     write_info(certificate, token)
-    thread = ThreadPoolExecutor(1, "connection info")
+    thread = DiskThreads(path)
     try:
         yield renew
     finally:
-        thread.shutdown()
-        if _read_connection_info(path).get("pid") == os.getpid():
-            path.unlink(missing_ok=True)
+        thread.submit(remove).result()
 
 
 def find_node(url: str | None, token: str | None, state_dir: Path | None) -> LocalNodeClient:
@@ -215,7 +219,9 @@ def running_nodes(directory: Path, token: str | None = None) -> Iterator[LocalNo
 
 
 def _running_connection_infos(directory: Path) -> Iterator[dict[str, Any]]:
-    for path in (directory / CONNECTION_FILE, *sorted(directory.glob(f"node-*/{CONNECTION_FILE}"))):
+    with DiskAccess(directory):
+        workers = sorted(directory.glob(f"node-*/{CONNECTION_FILE}"))
+    for path in (directory / CONNECTION_FILE, *workers):
         info = _read_connection_info(path)
         if info and _is_running(info["pid"]):
             yield info
@@ -344,6 +350,7 @@ def _no_answer_reason(error: Exception) -> str:
     return str(getattr(reason, "strerror", None) or reason)
 
 
+@accesses_disk
 def _read_connection_info(path: Path) -> dict[str, Any]:
     from palaver.storage.documents import check_document
 

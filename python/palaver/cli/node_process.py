@@ -10,7 +10,7 @@ import signal
 import socket
 import sys
 from collections.abc import Awaitable, Callable, Iterator, Sequence
-from contextlib import AsyncExitStack, ExitStack, contextmanager, suppress
+from contextlib import contextmanager, suppress
 from functools import partial
 from itertools import count
 from pathlib import Path
@@ -109,7 +109,8 @@ def run_node(
             try:
                 await node.start(listeners if worker else [listener.dup() for listener in listeners])
             except OSError as error:
-                raise StartError(f"the node cannot start: {error.strerror or error}") from error
+                file = f"{error.filename}: " if error.filename else ""
+                raise StartError(f"the node cannot start: {file}{error.strerror or error}") from error
             if (debug_warning := debug_build_warning()) is not None:  # the start has loaded the media engine
                 logging.getLogger("palaver").warning("%s", debug_warning)
 
@@ -124,10 +125,7 @@ def run_node(
             token, certificate = settings.http.admin_token, node.side_port.certificate
             details = partial(_signing_details, node, source)
             info = store_connection_info(settings.node.state_dir, http, token, certificate, gateway, details)
-            files = ExitStack()
-            async with AsyncExitStack() as stack:
-                stack.push_async_callback(asyncio.to_thread, files.close)
-                renew = await asyncio.to_thread(files.enter_context, info)
+            async with node.disks.entering(Path(settings.node.state_dir) / CONNECTION_FILE, info) as renew:
 
                 @contextmanager
                 def reloading() -> Iterator[None]:

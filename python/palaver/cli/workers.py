@@ -36,6 +36,8 @@ from palaver.node.state_lock import StateLock
 from palaver.settings import Settings, Worker
 from palaver.settings.rules import listen_addresses
 from palaver.settings.workers import GOSSIP_HOST, MAX_PORT, gossip_port, rulings_file, side_port, worker_port
+from palaver.storage.disk_access import DiskAccess
+from palaver.storage.disk_threads import on_disk
 from palaver.timeouts import timeout_after
 
 log = logging.getLogger(__name__)
@@ -84,7 +86,8 @@ def supervise(
         check_invitation(settings, state_dir)
         NodeCredentialManager(settings.cluster, state_dir / "cluster")  # stores the invitation for the workers
     # Create the database before the workers start, because they all open it at the same time.
-    SqliteBanStorage(rulings_file(settings)).close()
+    with DiskAccess(rulings := rulings_file(settings)):
+        SqliteBanStorage(rulings).close()
     notifier = SystemdNotifier(os.environ)
     with ExitStack() as stack:
         workers = _prepare_workers(settings, listeners, stack)
@@ -390,7 +393,7 @@ class _Supervisor:
         """Stop the workers: the first signal starts a drain, the second stops them immediately, and the third kills them."""
         self._stopping.set()
         self._notifier.stopping()
-        self._lock.mark_stopping(self)
+        on_disk(self._lock.file, self._lock.mark_stopping, self)
         self._send_signal(SUPERVISOR_SIGNALS.get(urgency, signal.SIGKILL))
 
     def _status_line(self) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import ssl
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
@@ -16,10 +17,14 @@ from palaver.node.reload import CHECK_SECONDS
 from palaver.node.state_lock import LOCK_FILE
 from palaver.settings import GatewaySettings, HttpSettings
 from palaver.settings.tls import read_pem
+from palaver.storage.disk_threads import read_disk
 from palaver.tasks import run_in_daemon_thread
 
 
 async def check(target: CheckTarget) -> list[Finding]:
+    for group in (target.settings.gateway, target.settings.http):
+        for file in filter(None, (group.tls_certificate, group.tls_key)):
+            await read_disk(file, os.path.exists, file)  # the checks below have no timeout for a lost mount
     return await run_in_daemon_thread(lambda: list(_findings(target)))
 
 

@@ -30,6 +30,7 @@ from palaver.doctor import (
 )
 from palaver.doctor.check_target import CheckTarget
 from palaver.doctor.finding import Finding
+from palaver.storage.disk_access import DiskTimeoutError
 from palaver.timeouts import timeout_after
 
 Check = Callable[[CheckTarget], Awaitable[Iterable[Finding]]]
@@ -59,7 +60,7 @@ CHECKS: Final[dict[str, Check]] = {
 LOCAL_CHECKS: Final = frozenset(
     {"ports", "state directory", "certificate", "origins and proxies", "file limits", "kernel"}
 )
-"""Checks that only use this machine and have no timeout."""
+"""Checks that only use this machine, so that --timeout does not apply."""
 MAX_SEQUENTIAL_REQUESTS: Final = 3
 """Maximum number of requests that a check makes one after another. A whole check may take this many times --timeout."""
 PROGRESS_SECONDS: Final = 3.0
@@ -110,6 +111,8 @@ async def _run_check(name: str, check: Check, target: CheckTarget) -> list[Findi
     try:
         async with timeout_after(seconds):
             return [*await check(target)]
+    except DiskTimeoutError as error:
+        return [Finding(f"{error}: check that disk, or its mount")]
     except TimeoutError:
         reason = f"there was no answer within {seconds:g} s"
         return [Finding(f"{name}: this check has no result, because {reason}; use --timeout to wait longer")]

@@ -25,10 +25,10 @@ from palaver.settings import DEV_KEY_ID
 from palaver.settings.domain import SECRET_PATHS, SECRETS_FOLDER
 from palaver.settings.rules import listen_addresses
 from palaver.storage.database import check_header, open_read_only
+from palaver.storage.disk_threads import read_disk
 from palaver.storage.file_owner import explain_file_error
 from palaver.storage.private_file import why_exposed
 from palaver.storage.unreadable import NewerFormatError
-from palaver.tasks import run_in_daemon_thread
 
 MIN_FREE_BYTES: Final = 64 << 20
 """Recommended free disk space, in bytes. The event journal (webhooks.queue_events) takes some tens of MiB."""
@@ -39,7 +39,7 @@ SECRET_FILES: Final = (
 
 
 async def check(target: CheckTarget) -> list[Finding]:
-    return await run_in_daemon_thread(lambda: list(_findings(target)))
+    return await read_disk(target.state_dir, lambda: list(_findings(target)))
 
 
 def _findings(target: CheckTarget) -> Iterator[Finding]:

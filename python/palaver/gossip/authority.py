@@ -23,6 +23,7 @@ from palaver.gossip.invitation import MAX_TOKEN_CHARACTERS, Invitation, derive_w
 from palaver.gossip.notice import MAX_AUTHORITIES, AuthorityKeysUpdate, TicketRenewal, sign_notice
 from palaver.settings.cluster_rules import NAME_RULE, RECORD_BYTES, is_cluster_name
 from palaver.settings.groups import MAX_WORKERS
+from palaver.storage.disk_access import DiskAccess
 from palaver.storage.documents import check_document, with_version
 from palaver.storage.private_file import lock_directory, read_private, write_private
 
@@ -109,7 +110,9 @@ class Authority:
         """
         if not is_cluster_name(cluster):
             raise SettingsError(f"a cluster's name must be {NAME_RULE}, not {cluster!r}")
-        if (directory / LEDGER_FILE).exists():
+        with DiskAccess(directory):
+            exists = (directory / LEDGER_FILE).exists()
+        if exists:
             raise SettingsError(
                 f"{directory}: there is an authority already; `palaver cluster keys rotate` renews its key"
             )
@@ -258,7 +261,8 @@ class Authority:
             raise SettingsError(f"{key_id} is the active signing key: rotate first")
         keys = tuple(replace(other, state="revoked") if other.id == key_id else other for other in self.ledger.keys)
         self._save(replace(self.ledger, serial=self.ledger.serial + 1, keys=keys))
-        (self.directory / f"{key_id}.key").unlink(missing_ok=True)
+        with DiskAccess(file := self.directory / f"{key_id}.key"):
+            file.unlink(missing_ok=True)
         return self._sign_notices(())
 
     @_changes_ledger

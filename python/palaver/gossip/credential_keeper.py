@@ -7,7 +7,6 @@ import logging
 import time
 from collections import deque
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, Literal, TypeVar
@@ -20,6 +19,8 @@ from palaver.gossip.identity import Credentials, IdentityStore
 from palaver.gossip.invitation import invite_by_secret, read_invitation
 from palaver.gossip.notice import AuthorityKeysUpdate, NoticeError, read_notice
 from palaver.settings.groups import ClusterSettings
+from palaver.storage.disk_access import DiskAccess, DiskTimeoutError
+from palaver.storage.disk_threads import DiskThreads
 
 _log = logging.getLogger(__name__)
 T = TypeVar("T")
@@ -42,11 +43,12 @@ class NodeCredentialManager:
         """Read the credentials of this node. Raises SettingsError if they are missing, expired or invalid."""
         self._settings = settings
         self._pending_notices: deque[bytes] = deque(maxlen=MAX_PENDING_NOTICES)
-        self._thread = ThreadPoolExecutor(1, "credentials")
+        self._thread = DiskThreads(directory or "")
         self._queued = 0
         self._store = IdentityStore(directory) if directory is not None else None
         self.directory = None if self._store is None else self._store.directory
-        self.keys, stored = self._load_identity(settings.invitation)
+        with DiskAccess(directory or ""):
+            self.keys, stored = self._load_identity(settings.invitation)
         needs_ticket = settings.admission == "authorities" or bool(settings.invitation or settings.secret)
         self.credentials: Credentials | None = stored if needs_ticket else None
         if needs_ticket and stored is None:
@@ -141,19 +143,18 @@ class NodeCredentialManager:
             outcome.set_exception(SettingsError("too many notices wait for the disk"))
         else:
             self._queued += 1
-            loop.run_in_executor(self._thread, store).add_done_callback(finish)
+            self._thread.run(store).add_done_callback(finish)
         return outcome
 
     async def flush(self) -> None:
         """Wait until all queued notices are stored."""
         if self.is_storing:
-            await asyncio.get_running_loop().run_in_executor(self._thread, lambda: None)
+            await self._thread.run(lambda: None)
 
     async def close(self) -> None:
-        """Store the queued notices, and end the thread."""
-        await self.flush()
-        self._thread.shutdown()
-        self._thread = ThreadPoolExecutor(1, "credentials")  # has no thread until a member that starts again uses it
+        """Store the queued notices."""
+        with suppress(DiskTimeoutError):  # the member must still stop, and its node reports the disk
+            await self.flush()
 
     def take(self, payload: bytes) -> str:
         """Apply an authority's signed notice (new keys or a renewed ticket). Return what has changed for this node, or "".

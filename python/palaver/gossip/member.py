@@ -30,12 +30,15 @@ from palaver.net.listening import explain_bind_error
 from palaver.observe import MetricsTracker, member_names
 from palaver.settings.cluster_rules import parse_advertised
 from palaver.settings.groups import ClusterSettings
+from palaver.storage.disk_threads import on_disk
 from palaver.storage.file_owner import explain_file_error
 from palaver.storage.unreadable import logging_set_aside
-from palaver.tasks import cancel_and_wait
+from palaver.tasks import cancel_and_wait, run_in_daemon_thread
 
 log = logging.getLogger(__name__)
 
+LAST_WRITE_SECONDS: Final = 3.0
+"""Time that `leave` waits for the disk after the members have had their time to answer, in seconds."""
 HEARTBEAT_SECONDS: Final = 1.0
 MAX_SEED_LOOKUP_SECONDS: Final = 2.0
 """Time that a start waits for the addresses of seeds, in seconds. Without a name server, each name takes ten seconds or more."""
@@ -133,10 +136,10 @@ class ClusterMember:
         lookup = await self._begin_lookup()
         bind = format_address((self.settings.host, self.settings.port))
         try:
-            await asyncio.to_thread(self._start_driver, bind)
+            await on_disk(self._view_directory or "", self._start_driver, bind)
         except (OSError, CoreError) as error:
             lookup.cancel()
-            await asyncio.to_thread(self.driver.close)
+            await self._close_driver()
             raise StartError(self._explain_start_error(error)) from error
         self._is_running = True
         if lookup.done():
@@ -312,8 +315,10 @@ class ClusterMember:
             return 0
         self._has_left = True  # set first, so that nothing calls the driver while it stops
         self._stop_tasks()
-        with suppress(StoppedError):  # the driver has stopped itself
-            await asyncio.to_thread(self.manager.leave, timeout=self.settings.leave_seconds)
+        # The driver may have stopped itself. It also waits for its last write, as `close` will again.
+        with suppress(StoppedError, TimeoutError):
+            async with asyncio.timeout(self.settings.leave_seconds + LAST_WRITE_SECONDS):
+                await run_in_daemon_thread(self.manager.leave, timeout=self.settings.leave_seconds)
         self._handle_events()
         return self._acknowledged
 
@@ -327,7 +332,10 @@ class ClusterMember:
             asyncio.get_running_loop().remove_reader(self._event_descriptor)
             self._event_descriptor = None
         self._is_running = False
-        await asyncio.to_thread(self.driver.close)
+        await self._close_driver()
+
+    async def _close_driver(self) -> None:
+        await on_disk(self._view_directory or "", self.driver.close)
 
     def _stop_tasks(self) -> None:
         for task in self._tasks:

@@ -15,6 +15,7 @@ from palaver.net.outgoing import RequestFailed
 from palaver.settings import AuthSettings
 from palaver.settings.addresses import redacted_source
 from palaver.settings.keys import decode
+from palaver.storage.disk_threads import read_disk
 from palaver.tasks import cancel_and_wait
 
 MAX_KEY_SET_BYTES: Final = 256 * 1024
@@ -126,7 +127,7 @@ class KeySets:
         """Return the keys of a set, or the reason why it cannot be read."""
         redacted = redacted_source(source)
         try:
-            document = await (_fetch(source) if _is_url(source) else asyncio.to_thread(_read_file, source))
+            document = await (_fetch(source) if _is_url(source) else read_disk(source, _read_file, source))
             found = read_key_set(decode(document).encode())
         except (OSError, ValueError) as error:
             reason = getattr(error, "strerror", None) or str(error) or type(error).__name__

@@ -25,6 +25,7 @@ from palaver.errors import StartError
 from palaver.records.bans import BanRecord
 from palaver.records.replicated_store import StoredEntry, VersionedEntry
 from palaver.storage.database import LOCKED_SECONDS, closing_on_error, open_database
+from palaver.storage.disk_access import DiskAccess
 from palaver.storage.file_owner import explain_file_error
 
 log = logging.getLogger(__name__)
@@ -60,7 +61,7 @@ class SqliteDatabase:
         """Open or create the file. Raises StartError if it is unusable, damaged, or locked by another process."""
         self.is_exclusive = False
         """Whether no other process writes to the file, so that there are no changes to look for."""
-        self._path = path
+        self.path = path
         self._last_error: str | None = None
         with self.reading():
             self.database = open_database(path, one_thread=False, version=VERSION)
@@ -78,10 +79,11 @@ class SqliteDatabase:
     def reading(self) -> Iterator[None]:
         """Convert read errors in this `with` block to StartError."""
         try:
-            yield
+            with DiskAccess(self.path):
+                yield
         except (OSError, sqlite3.OperationalError) as error:
             raise StartError(
-                f"bans and revocations cannot be stored in {self._path}: {explain_file_error(self._path, error)}; set "
+                f"bans and revocations cannot be stored in {self.path}: {explain_file_error(self.path, error)}; set "
                 "node.state_dir to a writable directory"
             ) from error
         except (sqlite3.Error, msgspec.DecodeError, UnicodeDecodeError) as error:
@@ -109,14 +111,14 @@ class SqliteDatabase:
 
     def damage_error(self, reason: str) -> StartError:
         return StartError(
-            f"the bans and revocations in {self._path} are damaged: {reason}; restore the file, or move it away to "
+            f"the bans and revocations in {self.path} are damaged: {reason}; restore the file, or move it away to "
             "start without bans"
         )
 
     def record_error(self, error: Exception) -> None:
         """Record a disk error, which `why_not_ready` then reports. Only the first error of a series is logged."""
         if self._last_error is None:
-            log.error("bans and revocations cannot be stored", extra={"reason": str(error)})
+            log.error("bans and revocations cannot be stored", extra={"reason": str(error), "file": str(self.path)})
         self._last_error = f"bans and revocations cannot be stored: {error}"
 
     def why_not_ready(self) -> str | None:
@@ -334,9 +336,10 @@ class SqliteRoomSetupStore:
 
     def read(self, row: int) -> VersionedEntry | None:
         try:
-            found = self._file.reader.execute(
-                "SELECT record, checksum FROM entries WHERE number = ?", (row,)
-            ).fetchone()
+            with DiskAccess(self._file.path):
+                found = self._file.reader.execute(
+                    "SELECT record, checksum FROM entries WHERE number = ?", (row,)
+                ).fetchone()
             return None if found is None else self._read(*found)
         except _READ_ERRORS as error:
             self._file.record_error(error)

@@ -32,6 +32,8 @@ from palaver.sharing.voting.voter_store import Voter
 from palaver.sharing.wire import NodeStatus
 from palaver.signaling.plane import SignalingPlane
 from palaver.signaling.ports import MediaNode
+from palaver.storage.disk_access import DiskAccess
+from palaver.storage.disk_threads import on_disk
 
 T = TypeVar("T")
 
@@ -151,11 +153,14 @@ class RoomRouterDriver:
         """Announce this node's App, and keep APP_FILE unless the cluster ends with the supervisor of its workers."""
         rule, directory = self._settings.cluster.app, self._settings.node.state_dir
         file = Path(directory, APP_FILE) if directory and not (self._worker and self._worker.invitation) else None
+        was_required = False
         if file is not None:
-            roster.on_app_required = lambda: asyncio.get_running_loop().run_in_executor(None, file.touch)
-            if rule == "none":
-                file.unlink(missing_ok=True)
-        roster.set_app(self.app, rule, was_required=file is not None and file.exists())
+            roster.on_app_required = lambda: on_disk(file, file.touch)
+            with DiskAccess(file):
+                if rule == "none":
+                    file.unlink(missing_ok=True)
+                was_required = file.exists()
+        roster.set_app(self.app, rule, was_required=was_required)
 
     @property
     def has_started(self) -> bool:

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import msgspec
 
 from palaver.settings.tls import certificate_expiry
+from palaver.storage.disk_threads import PolledFile
 
 if TYPE_CHECKING:
     from palaver.node.parts import NodeParts
@@ -58,8 +59,13 @@ def find_expiries(node: NodeParts) -> Iterator[tuple[str, CredentialExpiry]]:
             ("nats_credentials", access.nats_credentials, _nats_user_expiry),
             ("nats_ca", access.nats_ca, certificate_expiry),
         ):
-            if file and (timestamp := _expiry_in_file(file, read)) is not None:
+            if file and (timestamp := _polled_expiry(file, read).poll()) is not None:
                 yield f"{group}.{name}", CredentialExpiry(timestamp)
+
+
+@lru_cache(maxsize=8)
+def _polled_expiry(file: str, read: Callable[[str], float | None]) -> PolledFile[float | None]:
+    return PolledFile(file, lambda: _expiry_in_file(file, read), None)
 
 
 def _expiry_in_file(file: str, read: Callable[[str], float | None]) -> float | None:

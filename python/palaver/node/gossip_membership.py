@@ -27,6 +27,7 @@ from palaver.links.port import NodeIncarnation
 from palaver.settings import ClusterSettings
 from palaver.settings.cluster_rules import parse_advertised
 from palaver.settings.workers import Worker
+from palaver.storage.disk_threads import on_disk
 from palaver.storage.private_file import read_private, write_private
 from palaver.tasks import cancel_and_wait
 from palaver.timeouts import timeout_after
@@ -315,7 +316,7 @@ class GossipMembership(ClusterMember):
             return False
         if self._file is not None and not self._stored:
             with suppress(SettingsError):  # `start` replaces the file
-                content = await asyncio.to_thread(read_private, self._file) or b""
+                content = await on_disk(self._file, read_private, self._file) or b""
                 self._stored = content.decode(errors="replace").split()[: 1 + STORED_MEMBERS]
         lookup = await self._begin_lookup()
         seeds = lookup.result() if lookup.done() else ()
@@ -377,7 +378,7 @@ class GossipMembership(ClusterMember):
                 self._stored = addresses
                 try:
                     await self.keeper.run_on_thread(self._write_addresses, lambda _: None)
-                except SettingsError as error:
+                except (SettingsError, OSError) as error:
                     log.warning("the address of this node cannot be stored: %s", error)
             await asyncio.sleep(SEARCH_SECONDS)
 
@@ -399,7 +400,7 @@ class GossipMembership(ClusterMember):
             if others and time.monotonic() > heard_at + IGNORED_SECONDS:
                 self._displacement = "the members have accepted a later process with the same key"
                 self._has_left = True  # without an announcement, which would apply to the twin
-                await asyncio.to_thread(self.driver.close)
+                await self._close_driver()
                 self._handle_events()
                 return
             await asyncio.sleep(POLL_SECONDS)

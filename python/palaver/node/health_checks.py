@@ -119,11 +119,17 @@ def check_readiness(node: NodeParts) -> Iterator[HealthIssue]:
     if node.gateway.paused:
         advice = "raise the hard limit (LimitNOFILE, ulimit -Hn) and restart the node, or add nodes"
         yield HealthIssue("descriptors", "the node is out of file descriptors", advice)
+    if (hang := node.disks.find_state_hang()) is not None:
+        yield HealthIssue(
+            "disk", f"nothing can be stored: {hang.strerror}", f"check the disk of {hang.filename}", "hang"
+        )
     journal_problem = None if node.webhooks is None else node.webhooks.why_not_ready()
     ledger_problem = None if node.ledger_writer is None else node.ledger_writer.why_not_ready()
     for subject, problem in (("rulings", ledger_problem), ("events", journal_problem)):
         if problem is not None:
-            advice = "free some disk space for the state directory, or make the directory writable for the node"
+            advice = (
+                f"free some disk space for {node.live.tree.node.state_dir}, or make the directory writable for the node"
+            )
             yield HealthIssue("disk", problem, advice, subject)
 
 

@@ -18,6 +18,7 @@ from palaver.node.cluster_rooms import POLL_SECONDS, RoomRouterDriver
 from palaver.node.membership import Membership, machines_of
 from palaver.settings import Settings
 from palaver.settings.workers import Worker, machine_directory
+from palaver.storage.disk_threads import on_disk
 
 CONTACT_SECONDS: Final = 1.0
 """Time that a start waits for a sign that the node will join soon, in seconds."""
@@ -97,7 +98,7 @@ class JoinGate:
             await asyncio.sleep(TWIN_CHECK_SECONDS)
             has_twin, before = await self._cluster.find_twin(), touched_at
             if self._twin_file is not None:
-                touched_at = await asyncio.to_thread(_share_sighting, self._twin_file, has_twin)
+                touched_at = await on_disk(self._twin_file, _share_sighting, self._twin_file, has_twin)
             if has_twin or touched_at != before:
                 seen_at = time.monotonic()
 

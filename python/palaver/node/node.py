@@ -28,6 +28,8 @@ from palaver.node.voter import load_voter
 from palaver.node.wiring import TICK_SECONDS as TICK_SECONDS
 from palaver.node.wiring import NodeComponents, log_failure
 from palaver.settings import Settings, Worker
+from palaver.storage.disk_access import GIVE_UP_SECONDS, HANG_SECONDS, DiskTimeoutError
+from palaver.storage.disk_threads import DiskThreads, on_disk
 from palaver.tasks import await_shielded, cancel_and_wait
 from palaver.webhooks.callbacks import ApplicationCallbacks
 
@@ -110,7 +112,7 @@ class SignalingNode:
             retries_ports=retries_ports,
             requires_ports=requires_ports,
         )
-        self.name, self.ports = parts.name, parts.ports
+        self.name, self.ports, self.disks = parts.name, parts.ports, parts.disks
         self.plane, self.admin_service = parts.plane, parts.admin
         self.gateway, self.side_port = parts.gateway, parts.side_port
         self.cluster, self.rooms, self.other_nodes = parts.cluster, parts.rooms, parts.other_nodes
@@ -179,7 +181,8 @@ class SignalingNode:
         A new node of a cluster waits a few seconds for its join, and may still refuse clients afterwards (`why_not_ready`).
         Raises StartError, or SettingsError for an invalid key set file. In both cases the node is closed for good.
         """
-        async with AsyncExitStack() as on_failure, self._transition:
+        async with AsyncExitStack() as on_failure, self._transition, AsyncExitStack() as stack:
+            stack.enter_context(self.disks.limiting_waits(GIVE_UP_SECONDS))
             on_failure.push_async_callback(self._close_parts)
             parts, worker = self._parts, self._parts.worker
             if self._is_closed:
@@ -261,12 +264,14 @@ class SignalingNode:
 
     async def _open_voter(self, cluster: Membership) -> Voter:
         await self._close_voter()
-        self._voter = await asyncio.to_thread(load_voter, self.settings, self._parts.worker, cluster)
+        self._voter = await on_disk(
+            self.settings.node.state_dir, load_voter, self.settings, self._parts.worker, cluster
+        )
         return self._voter
 
     async def _close_voter(self) -> None:
         if self._voter is not None:
-            await asyncio.to_thread(self._voter.close)
+            await on_disk(self.settings.node.state_dir, self._voter.close)
 
     async def _replace_twin(self) -> None:
         assert self._parts.gate is not None, "only a node in a cluster has a twin"
@@ -372,15 +377,13 @@ class SignalingNode:
         reload_task = asyncio.create_task(self.reloader.run(hangup, reload_in), name="reload")
         try:
             await self._stop.wait()
-            lock = self._parts.lock
-            marking = None if lock is None else loop.run_in_executor(None, lock.mark_stopping, self)
+            if (lock := self._parts.lock) is not None:
+                DiskThreads(lock.file).submit(lock.mark_stopping, self)  # `close` waits for this call
             draining = asyncio.create_task(self._drain_before_shutdown(), name="drain")
             second_signal = asyncio.create_task(self._stop_at_once.wait(), name="second signal")
             await asyncio.wait({draining, second_signal}, return_when=asyncio.FIRST_COMPLETED)
             self._closes_quickly = True  # all clients were notified, or the operator does not want to wait
             await cancel_and_wait(draining, second_signal)
-            if marking is not None:
-                await marking
         finally:
             reload_task.cancel()
             self._stop.clear()
@@ -427,7 +430,7 @@ class SignalingNode:
         """Stop everything that this node has started. Further calls only wait for the first one.
 
         The first error of a part is raised after the last step, and so is a cancellation. A cancellation interrupts the current
-        step, unless that step writes to the disk.
+        step, unless that step writes to the disk. A disk that hangs causes an OSError, and stays locked until it answers.
         """
         if errors := await self._close_parts():
             raise errors[0]
@@ -440,6 +443,9 @@ class SignalingNode:
             try:
                 if step is not None and (pending := step()) is not None:
                     await pending
+            except DiskTimeoutError as error:
+                log.error("the node stops without its last writes: %s", error, extra={"part": part})
+                errors.append(error)
             except Exception as error:
                 log_failure(part, error)
                 errors.append(error)
@@ -447,6 +453,7 @@ class SignalingNode:
         async with self._transition, AsyncExitStack() as stack:
             if not self._is_closed:
                 self._is_closed = True
+                stack.enter_context(self.disks.limiting_waits(HANG_SECONDS))
                 for part, step in reversed(self._closing_steps().items()):
                     stack.push_async_callback(run, part, step)
         return errors
@@ -482,7 +489,8 @@ class SignalingNode:
             "journal": lambda: await_shielded(webhooks.close(self._continued_rooms.__contains__)) if webhooks else None,
             "spans": self.spans.close if self.spans else None,
             "router's timers": rooms.timers.close if rooms else None,
-            "locks": lambda: parts.release_locks(self),  # last, because the next node may open the files at once
+            # Last, because the next node may open the files at once.
+            "locks": lambda: await_shielded(self.disks.run_last(lambda: parts.release_locks(self))),
         }
 
     async def _leave_rooms(self) -> None:
@@ -534,6 +542,9 @@ class SignalingNode:
                 with isolate("router"):
                     rooms.router.tick()
                     rooms.set_load(self.load.announced)
+            with isolate("disk"):
+                if (hang := self.disks.find_state_hang()) is not None:
+                    plane.writes.refuse_requests(str(hang.strerror))
             with isolate("TURN"):
                 parts.turn.tick()
             if parts.worker is not None and now >= catch_up_at:

@@ -10,6 +10,7 @@ from palaver.ledger.writer import LedgerWriter
 from palaver.node.admin_nodes import LinkedClusterAdminClient
 from palaver.node.agents import AgentDispatcher
 from palaver.node.cluster_rooms import RoomRouterDriver
+from palaver.node.disk_watch import DiskWatch
 from palaver.node.drain import NodeDrain
 from palaver.node.engine_switch import EngineSwitch
 from palaver.node.join_gate import JoinGate
@@ -44,6 +45,7 @@ class NodeParts(ReloadableParts, Protocol):
     overload: OverloadMonitor
     ports: PortRetries
     lock: StateLock | None
+    disks: DiskWatch
     ledger_writer: LedgerWriter | None
     spans: BackgroundSpanExporter | None
     webhooks: WebhookService | None

@@ -19,6 +19,8 @@ from palaver.observe.logs import configure as configure_logs
 from palaver.settings import Settings, Source, reloaded, remarks
 from palaver.settings.load import CREDENTIALS_VARIABLE, credentials
 from palaver.settings.workers import Worker, machine_directory
+from palaver.storage.disk_access import accesses_disk
+from palaver.storage.disk_threads import THREADS_PER_PATH, DiskThreads
 from palaver.timeouts import timeout_after
 
 if TYPE_CHECKING:
@@ -67,6 +69,9 @@ class SettingsReloader:
         """Reason why the stored settings are unusable for a reload or the next start. Empty if they are valid."""
         self._node = node
         self._source = source
+        self._threads = DiskThreads(
+            next(iter(source.files), "") if isinstance(source, Source) else "", THREADS_PER_PATH
+        )
         self._secret_files = self._find_secret_files()
         """Files that the settings in use name as file:PATH. An edited settings file changes this list only at a reload."""
         self._files = (*_secrets(self._secret_files), *_certificates(node.live.tree))
@@ -102,20 +107,24 @@ class SettingsReloader:
         """
         assert self._source is not None, "only a node with a source of settings checks for changes"
         try:
-            files, contents = await asyncio.to_thread(self._read_files)
+            files, contents = await self._threads.read(self._read_files)
             # Reading the settings blocks the event loop for some milliseconds.
             if contents == self._last_contents and not self.problem:
                 return False
             self._last_contents = contents
-            new = await asyncio.to_thread(self._source)
+            new = await self._read_settings(self._source)
             if new == self._rejected:
                 return False
             await self._prepare(reloaded(self._node.live.tree, new).settings)
+            self.problem = await self._threads.read(_next_start_problem, new, self._node.worker)
         except (PalaverError, OSError) as error:  # a directory can be replaced while it is read
             self.problem = _in_one_line(error)
             return False
-        self.problem = await asyncio.to_thread(_next_start_problem, new, self._node.worker)
         return self._has_failed or files != self._files
+
+    async def _read_settings(self, source: Callable[[], Settings]) -> Settings:
+        # The function of a program may wait for anything, and not only for a disk.
+        return await (self._threads.read(source) if isinstance(source, Source) else asyncio.to_thread(source))
 
     def _find_secret_files(self) -> tuple[Path, ...]:
         return tuple(self._source.secret_files()) if isinstance(self._source, Source) else ()
@@ -133,11 +142,11 @@ class SettingsReloader:
             log.warning("this node has no source from which to reload its settings")
             return False
         try:
-            secret_files = await asyncio.to_thread(self._find_secret_files)
-            secrets = await asyncio.to_thread(_secrets, secret_files)
-            new = await asyncio.to_thread(self._source)
+            secret_files = await self._threads.read(self._find_secret_files)
+            secrets = await self._threads.read(_secrets, secret_files)
+            new = await self._read_settings(self._source)
             settings, changed, need_restart = reloaded(before, new)
-            files = (*secrets, *await asyncio.to_thread(_certificates, settings))
+            files = (*secrets, *await self._threads.read(_certificates, settings))
             changes = await self._prepare(settings)
             self._rejected = new
             if self._node.cluster is not None and settings.cluster != before.cluster:
@@ -205,6 +214,7 @@ def _certificates(settings: Settings) -> tuple[object, ...]:
     return tuple(_content(Path(name)) for name in names if name)
 
 
+@accesses_disk
 def _content(file: Path) -> bytes:
     try:
         return file.read_bytes() if file.is_file() else b""  # a pipe or a device may never end

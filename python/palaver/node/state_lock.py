@@ -16,6 +16,8 @@ from typing import Final
 
 from palaver.errors import StartError
 from palaver.forks import parent_only
+from palaver.storage.disk_access import DiskAccess
+from palaver.storage.disk_threads import PolledFile
 from palaver.storage.file_owner import explain_file_error
 
 log = logging.getLogger(__name__)
@@ -51,12 +53,15 @@ class StateLock:
         self._directory = directory
         self._file: int | None = None
         self._node: object = None
-        self.has_served = os.path.exists(directory / LOCK_FILE)
-        """Whether a node may have run with this directory before. A starting node must set this."""
+        self.file = directory / LOCK_FILE
+        self._is_deleted = PolledFile(self.file, self._has_no_name, False)
+        with DiskAccess(directory):
+            self.has_served = os.path.exists(self.file)
+            """Whether a node may have run with this directory before. A starting node must set this."""
 
     @classmethod
     def of(cls, directory: Path) -> StateLock:
-        return cls._by_directory.setdefault(directory.absolute(), cls(directory))
+        return cls._by_directory.get(key := directory.absolute()) or cls._by_directory.setdefault(key, cls(directory))
 
     @property
     def is_held(self) -> bool:
@@ -65,8 +70,11 @@ class StateLock:
     @property
     def is_deleted(self) -> bool:
         """Whether the lock file, and probably its directory, has been deleted while the lock is held."""
+        return self._is_deleted.poll()
+
+    def _has_no_name(self) -> bool:
         with contextlib.suppress(OSError):
-            return self._file is not None and os.fstat(self._file).st_nlink == 0
+            return (file := self._file) is not None and os.fstat(file).st_nlink == 0
         return False
 
     def check_unreserved(self, node: object = None) -> None:
@@ -80,12 +88,15 @@ class StateLock:
         If the file system does not support locks, this is only logged. Raises StateDirectoryInUse if another process holds
         the lock, and StartError if the directory is not writable. The workers of a web server hold the lock `shared`.
         """
-        if self._file is not None:
-            return
+        if self._file is None:
+            with DiskAccess(self.file):
+                self._open(shared)
+
+    def _open(self, shared: bool) -> None:
         directory = self._directory
         try:
             directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-            file = os.open(directory / LOCK_FILE, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+            file = os.open(self.file, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         except (OSError, ValueError) as error:  # ValueError: a null character in the name
             raise StartError(explain_unusable(directory, error)) from error
         try:

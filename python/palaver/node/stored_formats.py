@@ -21,6 +21,7 @@ from palaver.node.voter import CONSENSUS_FILE
 from palaver.settings import Settings
 from palaver.sharing.voters import LOG_VERSION
 from palaver.storage.database import open_read_only
+from palaver.storage.disk_access import accesses_disk
 from palaver.storage.documents import check_document
 from palaver.storage.unreadable import NewerFormatError, check_version
 from palaver.webhooks.journal import VERSION as JOURNAL_VERSION
@@ -50,6 +51,7 @@ def versioned_files(settings: Settings, directory: Path) -> Iterator[Path]:
     return (directory / name for name in is_used if is_used[name])
 
 
+@accesses_disk
 def check_format(path: Path) -> None:
     """Raise NewerFormatError for a file of a newer release. Ignore a missing or damaged file."""
     with suppress(OSError, sqlite3.Error, UnicodeDecodeError):

@@ -35,6 +35,7 @@ from palaver.node.admin_nodes import LinkedClusterAdminClient
 from palaver.node.agents import AgentDispatcher
 from palaver.node.app_calls import AppCalls
 from palaver.node.cluster_rooms import RoomRouterDriver
+from palaver.node.disk_watch import DiskWatch
 from palaver.node.drain import NodeDrain
 from palaver.node.engine_switch import EngineBuild, EngineSwitch
 from palaver.node.event_delivery import abandoned_journals, create_webhooks, has_event_readers
@@ -63,6 +64,7 @@ from palaver.recording.upload_scheduler import why_no_upload
 from palaver.rooms.session_manager import RandomBytePool
 from palaver.rooms.turns import TurnScheduler
 from palaver.settings import LiveSettings, Settings, Worker, rulings_file
+from palaver.settings.workers import machine_directory
 from palaver.sharing.router import DeferredRoomRouter
 from palaver.signaling.media import T
 from palaver.signaling.plane import SignalingPlane
@@ -202,6 +204,9 @@ class NodeComponents(NodeParts):
         # Persistent state, and the delivery of events.
         state_dir = settings.node.state_dir
         self.lock = StateLock.of(Path(state_dir)) if state_dir else None
+        self.disks = DiskWatch(
+            machine_directory(settings, worker) if state_dir else None, lambda: live.tree.recording.folder
+        )
         is_restart = False
         if self.lock is not None:
             self.lock.acquire()

@@ -9,7 +9,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import time
 from collections.abc import Callable
 from io import BufferedReader
@@ -28,6 +27,7 @@ from palaver.recording import part_folder
 from palaver.recording.mixes import MixManager, PartReport
 from palaver.recording.recording_result import reopened_status
 from palaver.rooms.rights import RANK, is_moderator
+from palaver.storage.disk_threads import read_disk
 
 T = TypeVar("T")
 
@@ -77,10 +77,12 @@ class FinishedRecordings:
     async def open_file(self, id: str, name: str, room: str | None = None) -> BufferedReader:
         """Open a media file of a finished recording, which must belong to `room` if that is given. Raise ProtocolError."""
         mix, _ = await self._find(id, None, room)
-        files, absent = await asyncio.to_thread(part_folder.downloads, self._mixes.folder_of(id), mix)
+        files, absent = await read_disk(
+            self._mixes.folder_of(""), part_folder.downloads, self._mixes.folder_of(id), mix
+        )
         if name not in files:
             raise ProtocolError("not_found", "; ".join(["this node has no such file of the recording", *absent]))
-        return await asyncio.to_thread(lambda: files[name].open("rb"))
+        return await read_disk(self._mixes.folder_of(""), lambda: files[name].open("rb"))
 
     async def _list(self, call: OperationCall) -> dict[str, Any]:
         """List a room's recordings at all nodes, with their files on this disk. A caller must moderate the room right now."""
@@ -96,7 +98,10 @@ class FinishedRecordings:
         query = {"room": call.new_room, "cluster": "true", "unmixed": "true", "limit": "1000"}
         response = await self._mixes.administer(AdminRequest("listMixes", {}, query))
         page = msgspec.json.decode(response.body, type=api.MixPage)
-        return {"recordings": await asyncio.to_thread(list, map(self._entry_of, page.mixes)), "silent": page.silent}
+        return {
+            "recordings": await read_disk(self._mixes.folder_of(""), list, map(self._entry_of, page.mixes)),
+            "silent": page.silent,
+        }
 
     def _entry_of(self, mix: Mix) -> dict[str, Any]:
         folder = self._mixes.folder_of(mix.id)

@@ -46,7 +46,8 @@ from palaver.rooms.observer import RoomChangeEvent
 from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings
-from palaver.tasks import TaskSet, cancel_and_wait, run_independently
+from palaver.storage.disk_threads import on_disk, read_disk
+from palaver.tasks import TaskSet, cancel_and_wait, run_in_daemon_thread, run_independently
 
 log = logging.getLogger(__name__)
 
@@ -177,7 +178,7 @@ class MixManager:
 
     async def _load_stored(self) -> None:
         if root := self._settings.recording.folder:
-            for mix in await asyncio.to_thread(part_folder.read_statuses, Path(root), MAX_FINISHED):
+            for mix in await run_in_daemon_thread(part_folder.read_statuses, Path(root), MAX_FINISHED):
                 if mix.id not in self._recordings:
                     recording = self._recordings[mix.id] = _Recording(mix, self.folder_of(mix.id))
                     if not mix.is_final:
@@ -198,7 +199,7 @@ class MixManager:
         while True:
             cpu_seconds = 0.0
             if self._settings.recording.folder:
-                cpu_seconds = await asyncio.to_thread(sweep)
+                cpu_seconds = await run_in_daemon_thread(sweep)  # may take long on a healthy disk
             else:
                 self.disk_use = retention.DiskUse()
             await asyncio.sleep(max(SWEEP_SECONDS, cpu_seconds / SWEEP_CPU_SHARE))
@@ -252,14 +253,14 @@ class MixManager:
             return
         folder, store = self.folder_of(id), room.part(RecordingState).store
         await _wait_for_acceptance(recording)
-        recording.folder, recording.part = folder, await asyncio.to_thread(part_folder.part_id, folder)
+        recording.folder, recording.part = folder, await on_disk(folder, part_folder.part_id, folder)
         part = self._own_part(recording)
         # A node that was cut off may have processed its part already, which further files make outdated.
         pending = RecordingPart(part.id, part.number, part.node, "pending", part.started, time.time())
         room.part(RecordingState).merge_parts(recording.mix, [pending])
         if store is not None:
-            await asyncio.to_thread(part_folder.write_store, folder, store)
-        await asyncio.to_thread(part_folder.write_status, folder, copy(recording.mix))
+            await on_disk(folder, part_folder.write_store, folder, store)
+        await on_disk(folder, part_folder.write_status, folder, copy(recording.mix))
 
     # --- requests of the operator about finished recordings ---
 
@@ -276,11 +277,11 @@ class MixManager:
         if recording.part and mix.is_final:
             part = self._own_part(recording)
             report.obstacle = why_no_retry(
-                mix, part, await asyncio.to_thread(part_folder.list_files, folder, mix, part)
+                mix, part, await read_disk(folder, part_folder.list_files, folder, mix, part)
             )
             # Release 0.4.0 deleted the credentials of a failed upload.
             if not report.obstacle and mix.has_store and not self._settings.recording.s3_bucket:
-                report.lacks_store = await asyncio.to_thread(part_folder.read_store, folder) is None
+                report.lacks_store = await read_disk(folder, part_folder.read_store, folder) is None
                 report.obstacle = "the recording's store is no longer known: pass s3" if report.lacks_store else ""
         return report
 
@@ -293,7 +294,7 @@ class MixManager:
             return recording.part
         mix = reopened_status(recording.mix, retries, parts, now)
         new_store = store if recording.part in parts else None
-        while not await asyncio.to_thread(part_folder.try_reopen, recording.folder, copy(mix), new_store):  # noqa: ASYNC110
+        while not await on_disk(recording.folder, part_folder.try_reopen, recording.folder, copy(mix), new_store):  # noqa: ASYNC110
             await asyncio.sleep(CHECK_SECONDS)
         recording.mix, self._recordings[id] = mix, recording
         if recording.part == min(parts):
@@ -310,7 +311,7 @@ class MixManager:
                 # The final event precedes the stored status, and cancelling the task would not stop the thread that writes it.
                 await asyncio.wait([recording.task], timeout=MAX_POLL_SECONDS)
                 await cancel_and_wait(recording.task)
-            await asyncio.to_thread(retention.delete_recording, recording.folder, recording.mix)
+            await on_disk(recording.folder, retention.delete_recording, recording.folder, recording.mix)
         self._forget(id)
         return recording.part
 
@@ -318,7 +319,7 @@ class MixManager:
         self._update()
         recording = self._recordings.get(id)
         if recording is None and self._settings.recording.folder and id.isprintable() and "/" not in id:
-            mix = await asyncio.to_thread(part_folder.read_status, self.folder_of(id))
+            mix = await read_disk(self._settings.recording.folder, part_folder.read_status, self.folder_of(id))
             recording = _Recording(mix, self.folder_of(id)) if mix is not None and mix.id == id else None
         if recording is not None:
             await self._find_part(recording)
@@ -364,7 +365,7 @@ class MixManager:
         The status lists no part for this disk, because the first recorder may run elsewhere, and must get the first part.
         """
         try:
-            recording.part = await asyncio.to_thread(part_folder.accept, recording.folder, copy(recording.mix))
+            recording.part = await on_disk(recording.folder, part_folder.accept, recording.folder, copy(recording.mix))
         except OSError as error:
             _log_save_problem(recording, f"{SAVE_FAILED}: {error.strerror}")
 
@@ -409,8 +410,10 @@ class MixManager:
 
     async def _find_part(self, recording: _Recording) -> None:
         with contextlib.suppress(OSError):  # the part then counts as lost
-            if not recording.part and await asyncio.to_thread((recording.folder / part_folder.STATUS_FILE).exists):
-                recording.part = await asyncio.to_thread(part_folder.part_id, recording.folder)
+            if not recording.part and await on_disk(
+                recording.folder, (recording.folder / part_folder.STATUS_FILE).exists
+            ):
+                recording.part = await on_disk(recording.folder, part_folder.part_id, recording.folder)
 
     def _own_part(self, recording: _Recording) -> RecordingPart:
         """Return a copy of the entry of this node's part, or a new entry if the status has none."""
@@ -425,8 +428,8 @@ class MixManager:
         """Wait until no recorder and no other node uses the folder, and keep them out during the block."""
         with contextlib.ExitStack() as stack:
             with contextlib.suppress(OSError):  # a folder that is gone or broken fails the work in the block
-                lock = stack.enter_context(await asyncio.to_thread((recording.folder / LOCK_FILE).open, "a+b"))
-                while not await asyncio.to_thread(part_folder.try_lock, lock):  # noqa: ASYNC110 (other processes)
+                lock = stack.enter_context(await on_disk(recording.folder, (recording.folder / LOCK_FILE).open, "a+b"))
+                while not await on_disk(recording.folder, part_folder.try_lock, lock):  # noqa: ASYNC110 (other processes)
                     await asyncio.sleep(CHECK_SECONDS)
             yield
 
@@ -435,7 +438,7 @@ class MixManager:
         async with self._locked(recording):
             stored = await self._read(recording)
             life = PartLife(recording.mix, self._own_part(recording))
-            index = await asyncio.to_thread(part_folder.read_index, recording.folder)
+            index = await on_disk(recording.folder, part_folder.read_index, recording.folder)
             if not (recording.mix.parts or index):
                 life.part.number = 1  # no recorder has run, so the part has no objects that could replace others
             if stored is None:
@@ -447,7 +450,7 @@ class MixManager:
             if recording.mix != stored:
                 life.succeed(Step.CONCLUDE)
                 await self._do_steps(recording, life)
-        await asyncio.to_thread(retention.dispose, recording.folder, self._settings.recording, time.time())
+        await on_disk(recording.folder, retention.dispose, recording.folder, self._settings.recording, time.time())
 
     async def _do_steps(self, recording: _Recording, life: PartLife) -> None:
         """Do the steps that a part's state machine selects, until the next one needs the other nodes or none is left."""
@@ -482,7 +485,7 @@ class MixManager:
             await self._processor.prepare(mix, part, folder)
         elif step is Step.UPLOAD:
             part.objects = []
-            sources = await asyncio.to_thread(part_folder.media_files, folder)
+            sources = await on_disk(folder, part_folder.media_files, folder)
             if part.path or sources:
                 await self._processor.upload(mix, part, folder, lambda problem: self._set_problem(mix, problem))
         elif mix.is_final:
@@ -495,7 +498,7 @@ class MixManager:
 
     async def _read(self, recording: _Recording) -> Mix | None:
         """Merge the stored status into the recording. Return the stored status if it is final and not outdated."""
-        stored = await asyncio.to_thread(part_folder.read_status, recording.folder)
+        stored = await on_disk(recording.folder, part_folder.read_status, recording.folder)
         if stored is None or (stored.is_final and stored.retries < recording.mix.retries):
             return None
         _learn(recording.mix, stored)
@@ -507,7 +510,7 @@ class MixManager:
             await self._write(recording)
 
     async def _write(self, recording: _Recording) -> None:
-        await asyncio.shield(asyncio.to_thread(part_folder.write_status, recording.folder, copy(recording.mix)))
+        await asyncio.shield(on_disk(recording.folder, part_folder.write_status, recording.folder, copy(recording.mix)))
         recording.save_problem = ""
 
     # --- the result of all parts ---

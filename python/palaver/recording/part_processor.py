@@ -29,6 +29,7 @@ from palaver.recording.recording_result import MAX_MISSING, NEVER_BEGAN, part_sp
 from palaver.recording.upload import UploadJob, UploadResult, read_progress
 from palaver.recording.upload_scheduler import UPLOAD_WAITS, UploadScheduler
 from palaver.settings import LiveSettings
+from palaver.storage.disk_threads import on_disk
 
 MAX_MIXERS: Final = 2
 """Maximum number of mixer processes of a node. With two, a long recording does not hold up all short ones."""
@@ -74,20 +75,20 @@ class PartProcessor:
 
     async def repair(self, folder: Path) -> None:
         """Complete the files that a crashed recorder has left. Raise StepFailed or OSError."""
-        if not (await asyncio.to_thread(_read_index, folder)).get("ended"):
+        if not (await on_disk(folder, _read_index, folder)).get("ended"):
             async with self._mixers, _process("palaver.recording.file_repair", str(folder), stdout=DEVNULL) as repair:
                 _raise_if_killed("repair", await repair.wait())
 
     async def prepare(self, mix: Mix, part: RecordingPart, folder: Path) -> None:
         """Mix a part, or describe its sources if the recording has no mix. Raise StepFailed or OSError."""
-        index = await asyncio.to_thread(_read_index, folder)
+        index = await on_disk(folder, _read_index, folder)
         part.missing = index.get("missing", [])[:MAX_MISSING]
         if mix.layout != "none":
             async with self._mixers:
                 await self._mix(mix, part, folder)
-        elif files := await asyncio.to_thread(part_folder.media_files, folder):
+        elif files := await on_disk(folder, part_folder.media_files, folder):
             part.first_media, part.seconds = datetime.fromisoformat(index["started"]).timestamp(), index["seconds"]
-            part.bytes = await asyncio.to_thread(lambda: sum(file.stat().st_size for file in files))
+            part.bytes = await on_disk(folder, lambda: sum(file.stat().st_size for file in files))
             part.path = str(folder)
         else:
             await _note_absent_files(part, folder)
@@ -98,9 +99,9 @@ class PartProcessor:
 
     async def _mix(self, mix: Mix, part: RecordingPart, folder: Path) -> None:
         target = folder.parent / mix.file
-        if not await asyncio.to_thread(lambda: target.parent.resolve().is_relative_to(folder.parent.resolve())):
+        if not await on_disk(folder, lambda: target.parent.resolve().is_relative_to(folder.parent.resolve())):
             raise StepFailed(f"{mix.mp4.file} leads out of recording.folder through a symbolic link")
-        if (free := await asyncio.to_thread(_free_bytes, target)) < RESERVED_BYTES:
+        if (free := await on_disk(folder, _free_bytes, target)) < RESERVED_BYTES:
             raise StepFailed(f"the disk is full ({free // 1_000_000} MB free)", Cause.SHORTAGE, has_run=False)
         options = msgspec.json.encode(replace(mix.mp4, file="")).decode()
         arguments = ["mix", str(folder), "--json", "--layout", mix.layout, "--to", str(target), "--mp4", options]
@@ -130,8 +131,8 @@ class PartProcessor:
 
     async def upload(self, mix: Mix, part: RecordingPart, folder: Path, report: Callable[[str], None]) -> None:
         """Upload a part if it has a store. `report` gets the cause of each failed attempt. Raise StepFailed or OSError."""
-        requested = await asyncio.to_thread(part_folder.read_store, folder)
-        await asyncio.to_thread(read_progress, folder)  # logs a damaged file, because the uploader's process has no log
+        requested = await on_disk(folder, part_folder.read_store, folder)
+        await on_disk(folder, read_progress, folder)  # logs a damaged file, because the uploader's process has no log
 
         def note(failure: UploadResult) -> None:
             part.objects = failure.objects
@@ -151,9 +152,9 @@ class PartProcessor:
         if error := result.error or (STORE_UNKNOWN if mix.has_store and not has_store else ""):
             raise StepFailed(f"the upload has failed, and the files stay at {part.path or folder}: {error}")
         if mix.layout == "none" or (has_store and not requested):  # the sources belong to the result
-            await asyncio.to_thread(_raise_if_gone, folder)
+            await on_disk(folder, _raise_if_gone, folder)
             await _note_absent_files(part, folder)
-        if mix.layout == "none" and not await asyncio.to_thread(_has_media, part, folder):
+        if mix.layout == "none" and not await on_disk(folder, _has_media, part, folder):
             raise StepFailed("all media files have been removed from the recording's folder")
 
     def _object_keys(
@@ -193,7 +194,7 @@ class _MixGone(Exception):
 async def _note_absent_files(part: RecordingPart, folder: Path) -> None:
     """Name in `part.missing` the files of the index that are neither in the folder nor in the store."""
     uploaded = {Path(stored.key).name for stored in part.objects}
-    absent = [name for name in await asyncio.to_thread(part_folder.absent_files, folder) if name not in uploaded]
+    absent = [name for name in await on_disk(folder, part_folder.absent_files, folder) if name not in uploaded]
     others = [
         message for message in part.missing if not message.endswith(FILE_GONE)
     ]  # a retry may find the files again

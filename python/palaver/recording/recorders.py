@@ -49,7 +49,9 @@ from palaver.rooms.participant import Participant
 from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings, RecordingSettings
-from palaver.tasks import cancel_and_wait, run_independently
+from palaver.storage.disk_access import DiskTimeoutError
+from palaver.storage.disk_threads import on_disk
+from palaver.tasks import cancel_and_wait, run_in_daemon_thread, run_independently
 from palaver.timeouts import timeout_after
 
 log = logging.getLogger(__name__)
@@ -161,13 +163,15 @@ class RecorderManager:
     async def _watch_folder(self) -> None:
         """Check the folder repeatedly, in a thread, because a network disk can block for a long time."""
         while True:
-            check = asyncio.create_task(
-                asyncio.to_thread(_storage_problem, self._settings.recording), name="folder check"
-            )
+            check = on_disk(self._settings.recording.folder, _storage_problem, self._settings.recording)
             done, _ = await asyncio.wait({check}, timeout=FOLDER_TIMEOUT_SECONDS)
             if not done:
                 self.storage_problem = "recording.folder does not answer"
-            if (problem := await check) and problem.partition(" (")[0] != self.storage_problem.partition(" (")[0]:
+            try:
+                problem = await check
+            except DiskTimeoutError:  # the node is starting or stopping
+                problem = self.storage_problem
+            if problem and problem.partition(" (")[0] != self.storage_problem.partition(" (")[0]:
                 log.warning("this node cannot record", extra={"why": problem})
             self.storage_problem = problem
             await asyncio.sleep(FOLDER_SECONDS)
@@ -203,7 +207,7 @@ class RecorderManager:
     async def _finish_interrupted(self) -> None:
         """Repair the files of recordings that have no recorded end, for example because the machine crashed."""
         folder = self._settings.recording.folder
-        interrupted = await asyncio.to_thread(_find_interrupted, Path(folder)) if folder else []
+        interrupted = await run_in_daemon_thread(_find_interrupted, Path(folder)) if folder else []
         if interrupted:
             from palaver.recording.file_repair import start_repair
 
@@ -295,7 +299,9 @@ class RecorderManager:
         try:
             began = time.monotonic()
             reason = await self._run_recorder(room, id)
-            index = await asyncio.to_thread(read_index, Path(self._settings.recording.folder) / id)
+            index = await on_disk(
+                self._settings.recording.folder, read_index, Path(self._settings.recording.folder) / id
+            )
             for message in index.get("missing", ()):
                 log.warning("a recording is incomplete", extra={"room": room, "recording": id, "why": message})
             if not self._is_wanted(room, id):
@@ -315,7 +321,9 @@ class RecorderManager:
         try:
             await self.mixes.store(id)
             # Not a pipe, because the recorder can outlive this process, and then nobody would read it.
-            with await asyncio.to_thread(lambda: tempfile.TemporaryFile(dir=self._settings.recording.folder)) as stderr:
+            with await on_disk(
+                self._settings.recording.folder, lambda: tempfile.TemporaryFile(dir=self._settings.recording.folder)
+            ) as stderr:
                 process = self._processes[id] = await self._start(room, id, stderr, needs_video=needs_video)
                 CHILDREN.add(process, is_background=False)
                 log.info("recording", extra={"room": room, "recording": id, "pid": process.pid})
@@ -326,7 +334,7 @@ class RecorderManager:
                     del self._processes[id]
                     await cancel_and_wait(watch)
                 stderr.seek(0)
-                return _exit_reason(await asyncio.to_thread(stderr.read), code)
+                return _exit_reason(await on_disk(self._settings.recording.folder, stderr.read), code)
         except OSError as error:
             return error.strerror or str(error)
 

@@ -19,6 +19,7 @@ from msgspec import Struct, field
 from palaver.protocol.object_store import S3Store, configured_store, store_problem
 from palaver.recording.upload import UploadJob, UploadResult
 from palaver.settings import LiveSettings
+from palaver.storage.disk_threads import on_disk
 from palaver.timeouts import timeout_after
 
 MAX_UPLOADERS: Final = 4
@@ -133,7 +134,7 @@ class UploadScheduler:
         """
 
         async def create_job(store: S3Store) -> UploadJob:
-            files, fallback_keys = await asyncio.to_thread(list_files)
+            files, fallback_keys = await on_disk(folder, list_files)
             return UploadJob(store, str(folder), files, is_configured=requested is None, fallback_keys=fallback_keys)
 
         return await self._repeat(_Waiter(requested, is_probe=False), create_job, report)

@@ -58,6 +58,8 @@ class WriteQueue:
         self.writer = writer
         self._waiting: deque[tuple[Callable[[], Change[Any]], ResultFuture | None]] = deque()
         self._is_busy = False
+        self._writing: ResultFuture | None = None
+        """Future of the request whose write has begun last."""
 
     def run(self, begin: Callable[[], Change[T]]) -> Deferred[T]:
         """Run the change that `begin` returns. Raise what the change raises, or ProtocolError unavailable if the queue is full.
@@ -84,6 +86,7 @@ class WriteQueue:
         if was_busy:
             self._waiting.append((begin, future))
         else:
+            self._writing = future
             self.writer.start(write, partial(self._on_written, change, future))
         return _result_of(future)
 
@@ -96,6 +99,18 @@ class WriteQueue:
         """Queue a change ahead of the waiting ones. The caller must not have another such change in the queue."""
         self._waiting.appendleft((begin, None))
         self._release(self._is_busy)
+
+    def refuse_requests(self, reason: str) -> None:
+        """Answer all requests that wait for the disk with ProtocolError unavailable. Changes in the background stay queued."""
+        if self._writing is not None and not self._writing.done():
+            message = f"{reason}, and this change may still take effect"
+            self._writing.set_exception(ProtocolError("unavailable", message, after_ms=RETRY_MS))
+        for _ in range(len(self._waiting)):
+            begin, future = self._waiting.popleft()
+            if future is None or begin is _no_change:
+                self._waiting.append((begin, future))
+            elif not future.done():
+                future.set_exception(ProtocolError("unavailable", reason, after_ms=RETRY_MS))
 
     async def flush(self) -> None:
         """Wait until no change is left."""
@@ -133,6 +148,7 @@ class WriteQueue:
             elif not isinstance(failure, ProtocolError):
                 log.exception("a change could not be stored")
         else:
+            self._writing = future
             self.writer.start(write, partial(self._on_written, change, future))
             return True
         return False

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Final
 from palaver.errors import SettingsError
 from palaver.forks import parent_only
 from palaver.settings.groups import Settings
+from palaver.storage.disk_access import accesses_disk
 from palaver.text.shared_secrets import MIN_SECRET_BYTES as MIN_SECRET_BYTES
 from palaver.text.shared_secrets import normalize_secret as normalize_secret
 from palaver.text.shared_secrets import secret_variants
@@ -213,6 +214,7 @@ def state_dir(flag: str | Path | None = None, *, environ: Mapping[str, str], set
     return _expand_home(Path("~/.local/state/palaver"))
 
 
+@accesses_disk
 def was_invited(directory: Path) -> bool:
     """Return whether the state directory holds the credentials from a cluster invitation."""
     with suppress(OSError):  # other users may not read the directory of a service
@@ -234,6 +236,7 @@ def _expand_home(path: Path) -> Path:
         raise SettingsError("there is no home directory for the state directory; choose one with --state-dir") from None
 
 
+@accesses_disk
 def dev_keys(state_dir: Path) -> tuple[str, str]:
     """Return the id and the secret of the development key, which is created on first use.
 

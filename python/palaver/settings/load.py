@@ -34,6 +34,7 @@ from palaver.settings.keys import TextFileError, normalize_secret, read_text, st
 from palaver.settings.remarks import TURN_SECRET
 from palaver.settings.rules import broken_rules
 from palaver.settings.workers import auto_workers, is_auto
+from palaver.storage.disk_access import accesses_disk
 
 _LIST_SEPARATOR: Final = re.compile(r"[,\n]")
 """Separators of list entries in a text value. YAML's `|` results in line breaks."""
@@ -460,6 +461,7 @@ def parse_text(setting: Setting, text: str) -> object:
         raise ValueError(f"must be {setting.rule}, not {_format_value(text)}") from None
 
 
+@accesses_disk
 def _read_secret(file: str, *, may_span_lines: bool) -> str:
     """Return the text of a secret's file. Raises TextFileError, whose message never contains that text."""
     # Workers and reloads read the file again, which a pipe does not allow.

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, BinaryIO, Final
 
 from palaver.errors import SettingsError
 from palaver.settings.addresses import InvalidSetting
+from palaver.storage.disk_access import DiskAccess, accesses_disk
 from palaver.storage.private_file import write_private
 
 if TYPE_CHECKING:
@@ -24,6 +25,7 @@ if TYPE_CHECKING:
     from cryptography.x509 import GeneralName
 
 
+@accesses_disk
 def read_pem(file: str) -> bytes:
     """Return the content of a file, converted to ASCII if it is PEM. Raises OSError, and ValueError for an invalid file name."""
     raw = Path(file).read_bytes()
@@ -43,7 +45,7 @@ def load_chain(context: ssl.SSLContext, certificate: str, key: str = "") -> None
 @contextmanager
 def readable_pem(file: str) -> Iterator[str]:
     """Yield a path from which OpenSSL can read a PEM file: the file itself, or a copy in memory if it is UTF-16 or UTF-32."""
-    with open(file, "rb") as opened:
+    with DiskAccess(file), open(file, "rb") as opened:
         is_plain = json.detect_encoding(opened.read(4)) == "utf-8"
     if is_plain:
         yield file

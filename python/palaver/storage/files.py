@@ -6,7 +6,10 @@ import os
 import threading
 from pathlib import Path
 
+from palaver.storage.disk_access import accesses_disk
 
+
+@accesses_disk
 def write_atomically(path: Path, data: bytes, mode: int = 0o600) -> None:
     """Replace a file by way of a temporary one, with fsync of the file and of its directory. Raise OSError."""
     temporary = path.with_name(f".{path.name}.{threading.get_native_id()}")
@@ -23,6 +26,7 @@ def write_atomically(path: Path, data: bytes, mode: int = 0o600) -> None:
     sync_directory(path.parent)
 
 
+@accesses_disk
 def create_directory(path: Path) -> None:
     """Create a directory and its missing parents with mode 0700, so that they survive a power failure. Raise OSError."""
     for directory in reversed([folder for folder in (path, *path.parents) if not folder.is_dir()]):

@@ -12,6 +12,7 @@ from typing import Final
 
 from palaver.errors import SettingsError
 from palaver.forks import parent_only
+from palaver.storage.disk_access import DiskAccess, accesses_disk
 from palaver.storage.file_owner import explain_file_error
 from palaver.storage.files import write_atomically
 from palaver.storage.unreadable import set_aside_if_damaged
@@ -22,6 +23,7 @@ MAX_BYTES: Final = 1 << 20
 """Default size limit of a file with secrets, in bytes. Keys and credentials need a few hundred."""
 
 
+@accesses_disk
 def write_private(
     path: Path, data: bytes, bound: int = MAX_BYTES, *, decode: Callable[[bytes], object] | None = None
 ) -> None:
@@ -40,6 +42,7 @@ def write_private(
         raise SettingsError(f"{path}: cannot be written: {explain_file_error(path, error)}") from error
 
 
+@accesses_disk
 def read_private(path: Path, bound: int = MAX_BYTES) -> bytes | None:
     """Return the content of a secret file, or None if it is missing. Raises SettingsError if unreadable or world-accessible.
 
@@ -65,7 +68,8 @@ def read_private(path: Path, bound: int = MAX_BYTES) -> bytes | None:
 def lock_directory(directory: Path) -> Iterator[None]:
     """Hold an exclusive lock on the directory. Raises SettingsError if the directory does not exist."""
     try:
-        descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+        with DiskAccess(directory):
+            descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     except OSError as error:
         raise SettingsError(f"{directory}: cannot be opened: {error.strerror or error}") from error
     try:

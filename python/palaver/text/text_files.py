@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import json
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Final
+
+from palaver.storage.disk_access import DiskAccess
 
 MAX_FILE_BYTES: Final = 1 << 20
 """Maximum size of a settings, secret or scenario file, in bytes. A file with all settings has 10 KiB."""
@@ -21,7 +24,9 @@ class TextFileError(ValueError):
 def read_text(path: Path, max_bytes: int = MAX_FILE_BYTES) -> str:
     """Read a text file in UTF-8, UTF-16 or UTF-32. Raises TextFileError."""
     try:
-        with path.open("rb") as file:
+        with DiskAccess(path):
+            is_on_disk = path.is_file()  # a pipe may wait for a person
+        with DiskAccess(path) if is_on_disk else nullcontext(), path.open("rb") as file:
             raw = file.read(max_bytes + 1)
         if len(raw) > max_bytes:
             raise TextFileError(f"is larger than {max_bytes} bytes")

@@ -38,6 +38,7 @@ from palaver.settings import LiveSettings
 from palaver.settings.addresses import host_addresses, split_host_and_port, url_host
 from palaver.sharing.clients.remote_clients import RemoteClient
 from palaver.sharing.wire import NodeStatus, TurnKey, TurnRevocation, TurnStatus
+from palaver.storage.disk_threads import on_disk
 from palaver.storage.documents import check_document, with_version
 from palaver.storage.private_file import read_private, write_private
 from palaver.storage.unreadable import set_aside
@@ -132,7 +133,7 @@ class TurnService:
 
     async def start_server(self, *, has_port: bool) -> None:
         """Start this node's server. `has_port`: this process opens turn.port. Raises StartError."""
-        if (saved := await asyncio.to_thread(self._load)) is None:
+        if (saved := await on_disk(self._file or "", self._load)) is None:
             saved, self._is_saved = _SavedState(TurnKey(time.time(), secrets.token_bytes(KEY_BYTES)), []), False
         self._credentials.add_key(saved.key)
         server = LocalTurnServer(self._live.tree, self._gateway.table, has_port=has_port)
@@ -342,7 +343,7 @@ class TurnService:
             return
         self._is_saved = True
         state = _SavedState(self._credentials.key, self._saved_revocations)
-        self._saving = asyncio.get_running_loop().run_in_executor(None, _write_state, self._file, state)
+        self._saving = on_disk(self._file, _write_state, self._file, state)
 
     def _load(self) -> _SavedState | None:
         """Return the saved state, or None if it is missing or damaged. Raise StartError for a newer format."""

@@ -6,10 +6,12 @@ import asyncio
 import logging
 from collections import deque
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from itertools import islice
 from typing import Final, TypeVar
 
+from palaver.storage.disk_access import AnyPath
+from palaver.storage.disk_threads import DiskThreads
 from palaver.webhooks.event_encoder import JournalRecord
 from palaver.webhooks.journal import DeliveredEvent, Journal
 
@@ -33,14 +35,17 @@ class JournalWriter:
     disk, in order. If the disk fails, at most `bound` events are buffered in memory; further ones are lost and counted.
     """
 
-    def __init__(self, journal: Journal, bound: int, written: Callable[[list[JournalRecord]], None]) -> None:
+    def __init__(
+        self, journal: Journal, bound: int, written: Callable[[list[JournalRecord]], None], path: AnyPath = ""
+    ) -> None:
         self.problem: str | None = None
         """Description of the problem while events cannot be stored, otherwise None."""
         self.lost = 0
         self._journal = journal
         self._bound = bound
         self._written = written
-        self._thread = ThreadPoolExecutor(1, "events")
+        self._thread = DiskThreads(path, stays=True)
+        self._path = path
         self._buffer: deque[JournalRecord] = deque()
         self._delivered: list[DeliveredEvent] = []
         self._wake = asyncio.Event()
@@ -63,9 +68,9 @@ class JournalWriter:
         self._delivered.append(delivered)
         self._wake.set()
 
-    async def read(self, read: Callable[[Journal], T]) -> T:
-        """Call a function with the journal on the writer's thread, and return its result."""
-        return await asyncio.get_running_loop().run_in_executor(self._thread, read, self._journal)
+    async def read(self, read: Callable[[Journal], T], *, waits: bool = False) -> T:
+        """Call a function with the journal on the writer's thread. Raise DiskTimeoutError, unless the caller `waits`."""
+        return await (self._thread.run if waits else self._thread.read)(read, self._journal)
 
     async def run(self) -> None:
         while True:
@@ -81,10 +86,10 @@ class JournalWriter:
         batch = list(islice(self._buffer, MAX_BATCH))
         delivered = list(self._delivered)
         try:
-            await self.read(lambda journal: journal.write(batch, delivered))
+            await self._thread.run(self._journal.write, batch, delivered)
         except OSError as error:
             if self.problem is None:
-                log.error("events cannot be stored", extra={"reason": error.strerror})
+                log.error("events cannot be stored", extra={"reason": error.strerror, "file": str(self._path)})
             self.problem = f"events cannot be stored: {error.strerror}"
             return False
         if self.problem is not None:
@@ -105,5 +110,5 @@ class JournalWriter:
             pass
         if self._buffer:
             log.error("events are lost", extra={"count": len(self._buffer)})
-        await self.read(Journal.close)  # writes a checkpoint
-        self._thread.shutdown()
+        with closing(self._thread):
+            await self._thread.run(Journal.close, self._journal)  # writes a checkpoint

@@ -23,6 +23,7 @@ from palaver.rooms.observer import RoomChangeEvent, RoomIncarnation, Undelivered
 from palaver.server.signature import sign
 from palaver.settings import EventSettings, WebhookSettings
 from palaver.settings.groups import receiver_names
+from palaver.storage.disk_access import DiskAccess, DiskTimeoutError
 from palaver.tasks import cancel_and_wait
 from palaver.text.shared_secrets import secret_variants
 from palaver.timeouts import timeout_after
@@ -161,10 +162,12 @@ class WebhookService:
         receivers = (*urls, NATS_RECEIVER) if events.nats else tuple(urls)
         if callback is not None:
             receivers += (EVENT_CALLBACK,)
-        journal = Journal(Path(state_dir) / JOURNAL_FILE if state_dir else None, receivers, settings.queue_events)
+        path = Path(state_dir) / JOURNAL_FILE if state_dir else None
+        with DiskAccess(path or ""):
+            journal = Journal(path, receivers, settings.queue_events)
         self._key = settings.key
         self._secret = secret
-        self._journal_writer = JournalWriter(journal, settings.queue_events, self._written)
+        self._journal_writer = JournalWriter(journal, settings.queue_events, self._written, path or "")
         self.newest = journal.last()
         """Number of the newest room event in this node's journal. Events are numbered consecutively."""
         self._encoder = EventEncoder(node, self.newest, time.time, os.urandom, settings.format == "livekit")
@@ -417,15 +420,18 @@ class WebhookService:
             async with timeout_after(MAX_WRITE_WAIT_SECONDS):
                 await self.wait_beyond(self._encoder.last - 1)
 
-    async def _read(self, read: Callable[[Journal], T]) -> T:
+    async def _read(self, read: Callable[[Journal], T], *, waits: bool = False) -> T:
         """Read from the journal. Raises ProtocolError unavailable if the disk fails."""
         try:
-            return await self._journal_writer.read(read)
+            return await self._journal_writer.read(read, waits=waits)
         except sqlite3.Error as error:
             raise ProtocolError("unavailable", f"events cannot be read: {error}") from error
+        except DiskTimeoutError as error:
+            raise ProtocolError("unavailable", f"events cannot be read: {error.strerror}") from error
 
     async def _read_event(self, number: int) -> bytes | None:
-        return await self._read(lambda journal: journal.body(number))
+        # A timeout would count as a failed attempt of the delivery.
+        return await self._read(lambda journal: journal.body(number), waits=True)
 
     def metrics(self) -> list[Metric]:
         deliveries = self._all_webhook_deliveries()

@@ -1,7 +1,9 @@
-"""Small file system of a test's own, which can really be full. Mounting it needs root."""
+"""File systems of a test's own, which are really full or hang. Mounting them needs root."""
 
 from __future__ import annotations
 
+import ctypes
+import os
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -10,6 +12,8 @@ from itertools import repeat
 from pathlib import Path
 
 import pytest
+
+MNT_DETACH = 2
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,3 +39,20 @@ def real_disk(path: Path, megabytes: int = 16) -> Iterator[RealDisk]:
         yield RealDisk(path)
     finally:
         subprocess.run(["umount", "--lazy", path], check=True)
+
+
+@contextmanager
+def lost_mount(path: Path) -> Iterator[None]:
+    """Cover a directory with a FUSE file system that never answers, or skip the test. Files that are open keep working."""
+    path.mkdir(parents=True, exist_ok=True)
+    libc = ctypes.CDLL(None)  # mount(8) would look at the directory, and hang
+    if not os.access("/dev/fuse", os.W_OK):
+        pytest.skip("needs FUSE")
+    with open("/dev/fuse", "r+b", buffering=0) as device:
+        options = f"fd={device.fileno()},rootmode=40000,user_id={os.getuid()},group_id={os.getgid()}"
+        if libc.mount(b"lost", bytes(path), b"fuse", 0, options.encode()):
+            pytest.skip("needs to mount a file system")
+        try:
+            yield
+        finally:
+            libc.umount2(bytes(path), MNT_DETACH)

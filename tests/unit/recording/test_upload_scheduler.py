@@ -54,10 +54,10 @@ class Uploads:
 def fast_virtual_time(monkeypatch: pytest.MonkeyPatch) -> None:
     """Avoid threads, for which virtual time does not wait, and the wait for sockets."""
 
-    async def call(function):
+    async def call(path, function):
         return function()
 
-    monkeypatch.setattr(asyncio, "to_thread", call)
+    monkeypatch.setattr("palaver.recording.upload_scheduler.on_disk", call)
     monkeypatch.setattr(skipping_event_loop, "SETTLE_SECONDS", 0)
 
 

@@ -12,8 +12,10 @@ from harness.simulation.ledger import HeldDisk
 from harness.simulation.plane import Client, Refusal, Stage, make_plane
 from harness.simulation.simulated_media import run_coroutine
 from harness.simulation.virtual_time import VirtualTime
+from harness.suite.waiting import wait_until
 from palaver.ledger import SqliteBanStorage
 from palaver.ledger.writer import LedgerWriter
+from palaver.node.disk_watch import DiskWatch
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.invitation import CreateInvitation
 from palaver.protocol.methods.prepared import ChangeRoomSettings, PrepareRoom
@@ -21,6 +23,7 @@ from palaver.records import write_queue
 from palaver.records.bans import BanRecord
 from palaver.records.write_queue import completed
 from palaver.signaling.administration import OPERATOR
+from palaver.storage.disk_access import running_accesses
 
 BAN = {"scope": "room"}
 
@@ -193,9 +196,11 @@ async def test_hanging_write_is_reported_and_is_finished_before_the_ledger_close
     writer.start(
         lambda: answer.wait() and ledger.record([BanRecord("b1", "ban", "bob", 0.0, "operator")]), errors.append
     )
-    before = writer.why_not_ready()
-    monkeypatch.setattr("palaver.ledger.writer.HANG_SECONDS", 0.0)
-    during = writer.why_not_ready()
+    watch = DiskWatch(tmp_path, str)
+    await wait_until(running_accesses)
+    before = watch.find_state_hang()
+    monkeypatch.setattr("palaver.node.disk_watch.HANG_SECONDS", 0.0)
+    during = str(watch.find_state_hang())
     answer.set()
     await writer.close()
-    assert (before, "has not answered" in during, errors) == (None, True, [None])
+    assert (before, "rulings.sqlite: the disk has not answered" in during, errors) == (None, True, [None])

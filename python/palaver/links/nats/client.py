@@ -19,6 +19,7 @@ from palaver.errors import PalaverError, StartError
 from palaver.forks import parent_only
 from palaver.settings.nats import NatsConnectionSettings, NatsServer, is_credentials, parse_servers
 from palaver.settings.tls import read_pem, readable_pem
+from palaver.storage.disk_threads import read_disk
 from palaver.timeouts import timeout_after
 
 if TYPE_CHECKING:
@@ -109,10 +110,10 @@ async def _connect(
     from nats.aio.client import RawCredentials
 
     file, authority = access.nats_credentials, access.nats_ca
-    credentials = None if not file else RawCredentials(await asyncio.to_thread(_read_credentials, file))
+    credentials = None if not file else RawCredentials(await read_disk(file, _read_credentials, file))
     tls_context = None
     if authority or server.url.startswith("tls:"):
-        tls_context = await asyncio.to_thread(_tls_context, authority)
+        tls_context = await read_disk(authority, _tls_context, authority)
 
     async def on_error(error: Exception) -> None:
         """Handle an asynchronous error of the library. After a "slow consumer" error, messages have been lost."""

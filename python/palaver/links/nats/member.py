@@ -29,6 +29,7 @@ from palaver.links.nats.twin_search import NatsTwinSearch
 from palaver.settings.groups import ClusterSettings
 from palaver.settings.nats import redacted_servers
 from palaver.settings.workers import Worker
+from palaver.storage.disk_threads import on_disk
 from palaver.storage.private_file import read_private, write_private
 
 log = logging.getLogger(__name__)
@@ -152,7 +153,7 @@ class NatsMembership:
         if self._directory is not None:
             view = self._directory / "view"
             try:
-                life = await asyncio.to_thread(lambda: StateStore(view).first_incarnation())
+                life = await on_disk(view, lambda: StateStore(view).first_incarnation())
             except (OSError, CoreError) as error:
                 raise StartError(explain_view_error(view, error)) from error
         self._links = NatsLinks(
