@@ -183,7 +183,7 @@ async def test_cluster_warns_a_month_before_its_tickets_expire_and_is_renewed_in
     await restart_ahead(site, TICKET_SECONDS - MONTH)
     await check_expiry_is_announced(site, first_expiry)
     for name in NODES:
-        await site.renew_invitation(name)
+        await site.renew_invitation(name, is_running=True)
     await check_cluster_serves(site, guest_code, TICKET_SECONDS - MONTH)
 
     await restart_ahead(site, TWO_YEARS)  # a month after the renewed tickets have expired

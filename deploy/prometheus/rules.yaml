@@ -21,12 +21,12 @@ groups:
           runbook: "The worker keeps crashing, or its event loop stalls for seconds. The log of the machine says why. The supervisor restarts the worker, and the other workers continue its rooms that have a replica."
 
       - alert: PalaverNotReady
-        expr: palaver_node_attention{kind=~"descriptors|disk|parted|joining|displaced"} == 1
+        expr: palaver_node_attention{kind=~"descriptors|disk|parted|joining|displaced|expired"} == 1
         for: 1m
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }} accepts no new clients: {{ $labels.kind }}"
-          runbook: "GET /readyz shows the cause. disk: free space for node.state_dir, or let the node write there; the node then recovers by itself. descriptors: see PalaverOutOfDescriptors. parted: repair the network between the nodes. joining: start the other machines, or correct cluster.seeds. displaced: two processes have one key; stop one, or give it an empty state directory and its own invitation."
+          runbook: "GET /readyz shows the cause. disk: free space for node.state_dir, or let the node write there; the node then recovers by itself. descriptors: see PalaverOutOfDescriptors. parted: repair the network between the nodes. joining: start the other machines, or correct cluster.seeds. displaced: two processes have one key; stop one, or give it an empty state directory and its own invitation. expired: renew the node's ticket (palaver cluster invite)."
 
       # The health issue tells a late renewal from a certificate that is valid for only a few days.
       - alert: PalaverCertificateEnded
@@ -237,6 +237,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} lacks the cluster's application, or members run different ones"
           runbook: "A node without the application owns no rooms, and joins fail while no node has it. `palaver doctor` shows what each member runs. Deploy the same App to all nodes."
+
+      - alert: PalaverTicketsInvalid
+        expr: palaver_node_attention{kind="ticket"} == 1
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.instance }} sees running members without a valid ticket"
+          runbook: "`palaver doctor` names the members. Renew their tickets (palaver cluster invite) without a restart, or stop them."
 
       - alert: PalaverBanned
         expr: palaver_cluster_is_banned == 1

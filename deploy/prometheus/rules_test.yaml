@@ -16,6 +16,7 @@ tests:
       - {series: 'palaver_node_attention{job="palaver", instance="well", kind="keys"}', values: "0x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="well", kind="name"}', values: "0x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="well", kind="app"}', values: "0x90"}
+      - {series: 'palaver_node_attention{job="palaver", instance="well", kind="ticket"}', values: "0x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="well", kind="majority"}', values: "0x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="well", kind="voters"}', values: "0x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="well", kind="media"}', values: "0x90"}
@@ -62,6 +63,7 @@ tests:
       - {series: 'palaver_node_attention{job="palaver", instance="ill", kind="keys"}', values: "1x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="ill", kind="name"}', values: "1x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="ill", kind="app"}', values: "1x90"}
+      - {series: 'palaver_node_attention{job="palaver", instance="ill", kind="ticket"}', values: "1x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="ill", kind="majority"}', values: "1x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="ill", kind="voters"}', values: "1x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="ill", kind="joins"}', values: "1x90"}
@@ -137,6 +139,7 @@ tests:
           - {labels: '{alertname="PalaverClockWrong"}', value: 1}
           - {labels: '{alertname="PalaverSameName"}', value: 1}
           - {labels: '{alertname="PalaverAppDiffers"}', value: 1}
+          - {labels: '{alertname="PalaverTicketsInvalid"}', value: 1}
           - {labels: '{alertname="PalaverBanned"}', value: 1}
           - {labels: '{alertname="PalaverUnreachable"}', value: 1}
           - {labels: '{alertname="PalaverLinksMissing"}', value: 1}

@@ -20,6 +20,7 @@ from palaver.doctor.finding import Finding, warning
 from palaver.gossip.bootstrap import BootstrapConfig
 from palaver.gossip.manager import format_address
 from palaver.gossip.seed_filter import other_nodes
+from palaver.node.ticket_health import CLOCK_CONFLICT
 from palaver.rooms.event_ids import SLOTS
 from palaver.settings import ClusterSettings
 from palaver.tasks import run_in_daemon_thread
@@ -34,7 +35,7 @@ CLOCK_TOLERANCE_SECONDS: Final = 2.0
 
 async def check_majority(target: CheckTarget) -> list[Finding]:
     """Warn if a running cluster would lose its majority with one machine, or if a voter is missing."""
-    if target.running is None or not target.settings.cluster.enabled:
+    if target.running is None or not target.settings.cluster.enabled or _has_conflict(target):
         return []
     view = await run_in_daemon_thread(target.running.query, "/v1/cluster")
     if not view.get("leader") or any(map(target.running.has_issue, ("voters", "majority"))):
@@ -58,7 +59,12 @@ async def check_majority(target: CheckTarget) -> list[Finding]:
 
 async def check(target: CheckTarget) -> list[Finding]:
     running = target.running
-    if running is None or not target.settings.cluster.enabled or running.has_issue("displaced"):
+    if (
+        running is None
+        or not target.settings.cluster.enabled
+        or running.has_issue("displaced")
+        or _has_conflict(target)
+    ):
         return []
     own = running.report.advertised
     view, members, reachability, (unlinked, nodes), recent, is_reachable = await asyncio.gather(
@@ -82,7 +88,10 @@ async def check(target: CheckTarget) -> list[Finding]:
     findings = findings or list(check_reachability(reachability, cluster.nats, names))
     if reachability["members"] == 1 and view["admission"] == "keys":
         findings += check_own_key(cluster.keys, view["publicKey"])
-    findings += check_refused_nodes(recent["events"], time.time())
+    admitted = {node["id"] for node in nodes["about"]}
+    findings += check_refused_nodes(
+        (event for event in recent["events"] if event["facts"].get("member") not in admitted), time.time()
+    )
     findings += check_size(reachability["members"])
     if not running.reports_issues:
         findings += check_ticket(view["ticketEnds"], time.time())
@@ -107,6 +116,12 @@ async def check(target: CheckTarget) -> list[Finding]:
     prompt = [node for node in nodes["about"] if node["id"] == view["nodeId"] or not _overload_of(node)]
     findings += check_clocks(prompt, view["nodeId"], target.settings.auth.leeway_seconds)
     return findings
+
+
+def _has_conflict(target: CheckTarget) -> bool:
+    """Return whether running members are refused. They look unreachable, and only the node's health issues tell them apart."""
+    issues = (target.running and target.running.report.attention) or ()
+    return any(issue.kind in ("ticket", "expired") or issue.message.startswith(CLOCK_CONFLICT) for issue in issues)
 
 
 async def _query_members(query: AdminQuery, *, has_joined: bool) -> tuple[dict[str, str], dict[str, Any]]:

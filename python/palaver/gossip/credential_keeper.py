@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from palaver.core import KeyManager
 from palaver.errors import SettingsError
 from palaver.gossip.identity import Credentials, IdentityStore
-from palaver.gossip.invitation import invite_by_secret, read_invitation
+from palaver.gossip.invitation import Invitation, invite_by_secret, read_invitation
 from palaver.gossip.notice import AuthorityKeysUpdate, NoticeError, read_notice
 from palaver.settings.groups import ClusterSettings
 from palaver.storage.disk_access import DiskAccess, DiskTimeoutError
@@ -182,6 +182,32 @@ class NodeCredentialManager:
         if notice.public_key != self.keys.public_key or notice.ticket == credentials.ticket:
             return ""
         self._save(replace(credentials, ticket=notice.ticket))
+        return "ticket"
+
+    def renew(self, invitation: Invitation) -> str:
+        """Take this node's ticket from an invitation. Return what has changed, or "" if the credentials are as new already.
+
+        Raises SettingsError if a running node cannot use the invitation, or if the change cannot be saved.
+        """
+        stored, key = self.credentials, self.keys.public_key
+        if stored is None or self._settings.secret:
+            return ""
+        ticket = invitation.ticket if invitation.public_key == key else invitation.worker_tickets.get(key)
+        if ticket is None:
+            raise SettingsError(
+                "the invitation is for another node: invite the keys from `palaver cluster id --workers auto`"
+            )
+        if invitation.cluster != stored.cluster or stored.has_authority_of(invitation) is False:
+            raise SettingsError(
+                "the invitation has other authority keys, and takes effect as cluster.invitation at a restart"
+            )
+        if (invitation.serial, invitation.not_after) <= (stored.serial, stored.not_after):
+            return ""
+        if invitation.not_after < time.time():
+            raise SettingsError("the invitation has expired: request a new one (`palaver cluster invite`)")
+        workers = stored.worker_tickets | invitation.worker_tickets if invitation.public_key == key else {}
+        renewed = stored.with_authorities(invitation.authorities, invitation.serial)
+        self._save(replace(renewed, ticket=ticket, worker_tickets=workers))
         return "ticket"
 
     def retry(self) -> list[str]:

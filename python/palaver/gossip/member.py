@@ -22,6 +22,7 @@ from palaver.core import ClusterDriver, CoreError, DecodeError, NodeMetadata, St
 from palaver.errors import StartError
 from palaver.gossip.bootstrap import Address, BootstrapConfig
 from palaver.gossip.credential_keeper import NodeCredentialManager, log_notice_error
+from palaver.gossip.invitation import Invitation
 from palaver.gossip.journal import EventJournal, log_entries
 from palaver.gossip.manager import ClusterManager, format_address
 from palaver.gossip.notice import is_notice
@@ -114,6 +115,9 @@ class ClusterMember:
         self._event_descriptor: int | None = None
         self.has_link: Callable[[str], bool] = lambda node: True
         """Function that returns whether this node has a link with a member. Set by ClusterLinks."""
+        self.unheard: dict[str, events.Member] = {}
+        """Members whose gossip is dropped because of a ticket, by node id. Gossip takes them for dead and forgets them, so only
+        their links show whether they run. Maintained by ClusterLinks."""
         self._view_directory = None if directory is None else directory.absolute() / "view"
         self.driver = ClusterDriver(
             self.keeper.keys,
@@ -214,11 +218,29 @@ class ClusterMember:
         node with a bad network would choose other owners for rooms than the rest, and a minority would count itself a majority.
         """
         members: list[events.Member] = self._query_driver(self.driver.members, [])
+        if members and self.unheard:
+            members += map(self._forgotten, self.unheard.keys() - {member.node_id for member in members})
         return [self._with_link_status(member) for member in members]
 
     def member(self, node: str) -> events.Member | None:
         member = self._query_driver(lambda: self.driver.member(node), None)
+        if member is None and node in self.unheard:
+            member = self._forgotten(node)
         return None if member is None else self._with_link_status(member)
+
+    def _forgotten(self, node: str) -> events.Member:
+        return replace(self.unheard[node], status="dead", proven_status="dead")
+
+    def rejoin_if_forgotten(self, member: events.Member) -> None:
+        """Join through a member that gossip has forgotten. The seeds may have forgotten that member, too."""
+        with suppress(StoppedError):
+            if member.address and self.driver.member(member.node_id) is None:
+                self.driver.join([member.address])
+
+    def hears(self, node: str) -> bool:
+        """Return whether gossip alone shows that a member runs."""
+        member = self._query_driver(lambda: self.driver.member(node), None)
+        return member is not None and member.proven_status == "alive" and not member.suspected
 
     def reachability(self) -> events.Reachability | None:
         """Return which members this node reaches, or None after it has left."""
@@ -246,6 +268,10 @@ class ClusterMember:
 
         Gossip needs the agreement of other members for this status, but in a small cluster all of them may have failed.
         """
+        node = member.node_id
+        if node in self.unheard and self.has_link(node) and member.proven_status not in ("left", "banned"):
+            known = member if member.address else self.unheard[node]
+            return replace(known, status="alive", proven_status="alive", suspected=False)
         is_lost = member.proven_status == "alive" and member.suspected and not self.has_link(member.node_id)
         status = "unreachable" if is_lost else member.proven_status
         return member if status == member.status else replace(member, status=status)
@@ -292,6 +318,13 @@ class ClusterMember:
         """Do the same as `take_notice`, without blocking the event loop while the update is written to disk."""
         await self.keeper.run_on_thread(
             partial(self._store_notice, payload), partial(self._apply_and_broadcast, payload)
+        )
+
+    async def renew(self, invitation: Invitation) -> None:
+        """Store and announce the ticket of a renewed invitation. Raises SettingsError."""
+        await self.keeper.run_on_thread(
+            partial(self.keeper.renew, invitation),
+            lambda change: self._apply_notice(([change] if change else [], False)),
         )
 
     def _apply_and_broadcast(self, payload: bytes, stored: tuple[list[str], bool]) -> None:

@@ -38,6 +38,8 @@ class Greeting(Struct):
     hello: bytes
     version: int = VERSION
     """Newest protocol version of the sender. Both sides use the lower of their versions."""
+    ticket: bytes | None = None
+    """Admission ticket of the sender, or empty if its cluster needs none. None from release 0.7."""
 
 
 class HandshakeProof(Struct):
@@ -75,6 +77,8 @@ class LinkConnection(Struct):
     """Sequence number that the first encrypted packet on this connection must have, as agreed in the handshake."""
     knows_dormancy: bool = False
     """Whether both sides understand the messages of liveness.py."""
+    greeting: Greeting | None = None
+    """Greeting of the other side."""
 
 
 class Handshaker:
@@ -89,6 +93,8 @@ class Handshaker:
         *,
         answer_query: Callable[[bytes], bytes] = lambda query: b"",
         knows_dormancy: bool = False,
+        own_ticket: Callable[[], bytes] = bytes,
+        why_refused: Callable[[NodeIncarnation, Greeting], str | None] = lambda sender, greeting: None,
     ) -> None:
         """Create a handshaker. Handshakes with the processes in `refused` fail before either side has a link."""
         self.pairwise = PairwiseLinks(keys, cluster=cluster, epoch=me.life)
@@ -96,12 +102,14 @@ class Handshaker:
         self._me = me
         self._refused = refused
         self._knows_dormancy = knows_dormancy
+        self._own_ticket = own_ticket
+        self._why_refused = why_refused
         self._answer_query = answer_query
         """Function that returns the answer to an identity query, or b"" for none."""
 
     async def connect(self, connection: socket.socket, node: str, link: int, *, is_outgoing: bool) -> LinkConnection:
         """Run the handshake on a connection that this process has opened to a node. Raises OSError and CoreError."""
-        await _send(connection, MAGIC + with_length(encode(Greeting(self.pairwise.hello))))
+        await _send(connection, MAGIC + self._greeting_frame())
         greeting = _decode(await _receive_frame(connection), Greeting)
         if self._sender_of(greeting) != node:
             raise HandshakeError("another node answers at its address")
@@ -113,7 +121,9 @@ class Handshaker:
         await _send(connection, with_length(self.pairwise.seal(node, encode(ours))))
         number = theirs.number if is_outgoing else ours.number
         knows_dormancy = ours.knows_dormancy and theirs.knows_dormancy
-        return LinkConnection(connection, NodeIncarnation(node, theirs.life), link, is_outgoing, number, knows_dormancy)
+        return LinkConnection(
+            connection, NodeIncarnation(node, theirs.life), link, is_outgoing, number, knows_dormancy, greeting
+        )
 
     async def accept(self, connection: socket.socket, admit: Callable[[str], Awaitable[None]]) -> LinkConnection:
         """Run the handshake with a node that has connected and sent `MAGIC`. Raises OSError and CoreError.
@@ -132,18 +142,25 @@ class Handshaker:
         self.pairwise.establish(greeting.hello)
         ours = HandshakeProof(self._me.life, secrets.randbits(48), knows_dormancy=self._knows_dormancy)
         proof = self.pairwise.seal(node, encode(ours))
-        await _send(connection, with_length(encode(Greeting(self.pairwise.hello))) + with_length(proof))
+        await _send(connection, self._greeting_frame() + with_length(proof))
         theirs = await self._receive_proof(connection, node)
         if theirs.echo != ours.number:
             raise HandshakeError("the introduction belongs to another connection")
         number = ours.number if theirs.dialler_sends else theirs.number
         member, knows_dormancy = NodeIncarnation(node, theirs.life), ours.knows_dormancy and theirs.knows_dormancy
-        return LinkConnection(connection, member, theirs.link, not theirs.dialler_sends, number, knows_dormancy)
+        return LinkConnection(
+            connection, member, theirs.link, not theirs.dialler_sends, number, knows_dormancy, greeting
+        )
+
+    def _greeting_frame(self) -> bytes:
+        return with_length(encode(Greeting(self.pairwise.hello, ticket=self._own_ticket())))
 
     def _sender_of(self, greeting: Greeting) -> str:
         sender = sender_of_hello(greeting.hello, self._cluster)
         if sender in self._refused:
             raise HandshakeError("this process of the node is refused")
+        if (reason := self._why_refused(sender, greeting)) is not None:
+            raise HandshakeError(reason)
         return sender.node
 
     async def _receive_proof(self, connection: socket.socket, node: str) -> HandshakeProof:

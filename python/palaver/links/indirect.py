@@ -15,7 +15,7 @@ import logging
 from collections.abc import Callable, Iterable
 from itertools import count
 from operator import itemgetter
-from typing import Final, Literal
+from typing import TYPE_CHECKING, Final, Literal
 
 import msgspec
 from msgspec import Struct, field
@@ -23,6 +23,9 @@ from msgspec.structs import replace
 
 from palaver.links.port import MAX_MESSAGE_BYTES, CallLater, LinkListener, Links, NodeIncarnation, check_size
 from palaver.native import EncryptedLinkPipe
+
+if TYPE_CHECKING:
+    from palaver.links.tickets import TicketGate
 
 log = logging.getLogger(__name__)
 
@@ -51,6 +54,7 @@ class RelayedMessage(Struct, frozen=True, array_like=True):
     number: int
     """Id of the indirect link, assigned in ascending order by the member that opens the link."""
     payload: bytes = b""
+    """Fragment of a message, or the sender's ticket in "hello" and "welcome"."""
 
 
 _first_byte = itemgetter(0)
@@ -90,6 +94,8 @@ class IndirectLinks:
         self._clock = clock
         self.is_stopping: Callable[[NodeIncarnation], bool] = lambda member: False
         """Function that returns whether a linked member has announced the end of its process."""
+        self.tickets: TicketGate | None = None
+        """Gate of the direct links, which decides on indirect ones in the same way."""
         self._numbers = count(1)
         self._linked: dict[str, NodeIncarnation] = {}
         """Members with a direct or indirect link, as reported to the listener, by node id."""
@@ -172,7 +178,10 @@ class IndirectLinks:
             self.close(member, why)
 
     def search_relays(self, nodes: Iterable[str]) -> None:
-        """Search for relays to nodes that should have a link but have none. Must be called regularly."""
+        """Search for relays to nodes that should have a link but have none, and review tickets. Must be called regularly."""
+        for member in [self._linked[node] for node in self._routes if node in self._linked]:
+            if self.tickets is not None and (reason := self.tickets.review(member)) is not None:
+                self.close(member, reason)
         now = self._clock()
         self._missing_since = {node: self._missing_since.get(node, now) for node in nodes if node not in self._refused}
         for node, since in self._missing_since.items():
@@ -241,7 +250,7 @@ class IndirectLinks:
         candidates = {member for member in self._direct.values() if member.node != node}
         search = self._searches[node] = _RouteSearch(next(self._numbers), candidates)
         for member in candidates:
-            self._send(member, RelayedMessage(node, self.me, "hello", search.number))
+            self._send(member, RelayedMessage(node, self.me, "hello", search.number, self._greeting()))
         self._later(SEARCH_SECONDS, lambda: self._end_search(node, search))
 
     def _exclude_relay(self, node: str, search: _RouteSearch, member: NodeIncarnation) -> None:
@@ -276,6 +285,18 @@ class IndirectLinks:
             del self._routes[node]
             self._handle_loss(node, is_complete)
 
+    def _greeting(self) -> bytes:
+        return b"" if self.tickets is None else self.tickets.relayed_greeting()
+
+    def _handle_handshake(self, relay: NodeIncarnation, message: RelayedMessage) -> None:
+        remote, number = message.sender, message.number
+        if self.tickets is not None and not self.tickets.admit_relayed(remote, message.payload):
+            self._send(relay, RelayedMessage(remote.node, self.me, "lost", number))
+        elif message.kind == "hello":
+            self._handle_hello(relay, remote, number)
+        else:
+            self._handle_welcome(relay, remote, number)
+
     def _handle_hello(self, relay: NodeIncarnation, remote: NodeIncarnation, number: int) -> None:
         if number <= self._last_hello.get(remote, 0):
             return
@@ -305,7 +326,7 @@ class IndirectLinks:
             )
 
     def _accept_route(self, remote: NodeIncarnation, route: _Route) -> None:
-        self._send_relayed(route, remote.node, "welcome")
+        self._send_relayed(route, remote.node, "welcome", self._greeting())
         self._open_route(remote, route)
 
     def _open_route(self, remote: NodeIncarnation, route: _Route) -> None:
@@ -377,11 +398,8 @@ class IndirectLinks:
         remote, number = message.sender, message.number
         if self._refused.get(remote.node) == remote:
             return
-        if message.kind == "hello":
-            self._handle_hello(relay, remote, number)
-            return
-        if message.kind == "welcome":
-            self._handle_welcome(relay, remote, number)
+        if message.kind in ("hello", "welcome"):
+            self._handle_handshake(relay, message)
             return
         route, search = self._routes.get(remote.node), self._searches.get(remote.node)
         if message.kind == "goes on":

@@ -16,14 +16,15 @@ import random
 import secrets
 import socket
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from functools import partial
 from typing import Final
 
 from palaver.core import CoreError, Status, events
 from palaver.gossip.member import ClusterMember
-from palaver.links.handshake import HandshakeError, Handshaker, LinkConnection, configure_socket
+from palaver.links import admission
+from palaver.links.handshake import Greeting, HandshakeError, Handshaker, LinkConnection, configure_socket
 from palaver.links.identity_query import IdentityQueries
 from palaver.links.link import Link
 from palaver.links.liveness import LinkMonitor
@@ -37,6 +38,8 @@ from palaver.links.port import (
     NodeIncarnation,
     check_size,
 )
+from palaver.links.ticket_poll import TicketPoll
+from palaver.links.tickets import REVIEW_SECONDS, TicketGate
 from palaver.native import EncryptedLinkPipe
 from palaver.timeouts import timeout_after
 
@@ -72,12 +75,14 @@ class ClusterLinks(OpenLinks[Link]):
         pings_quiet_members: bool = False,
         allows_dormancy: bool = False,
         on_drain_request: Callable[[], None] | None = None,
+        earlier_addresses: Iterable[str] = (),
     ) -> None:
         """Create the links of a member.
 
         `pings_quiet_members` keeps `is_running` up to date, with empty gossip messages that the members see as events.
         `allows_dormancy` saves most heartbeats of a large cluster. No message of the caller may then start with the byte 4.
         `on_drain_request` is called when a new process with this node's key asks to replace this process.
+        `earlier_addresses` are asked for their tickets unless their nodes become members.
         """
         super().__init__(NodeIncarnation(cluster.node_id, cluster.driver.incarnation), max_waiting)
         self._cluster = cluster
@@ -94,7 +99,10 @@ class ClusterLinks(OpenLinks[Link]):
         self._answered: dict[str, float] = {}
         """Time of the last acknowledged ping, by node id."""
         self._monitor = LinkMonitor(self.me.node, time.monotonic)
-        queries = IdentityQueries(cluster.keeper, self.me.life, on_drain_request)
+        self.tickets = TicketGate(admission.MemberAdmission(cluster.keeper, self.me.life, name=cluster.name))
+        queries = IdentityQueries(cluster.keeper, self.me.life, on_drain_request, self.tickets)
+        self._poll = TicketPoll(queries, self.tickets, earlier_addresses)
+        self._reviews: list[asyncio.Task[None]] = []
         self.handshaker = Handshaker(
             cluster.keeper.keys,
             cluster.keeper.cluster,
@@ -102,6 +110,8 @@ class ClusterLinks(OpenLinks[Link]):
             self.refused,
             answer_query=lambda query: queries.answer(query, self._locate) or queries.refuse(query),
             knows_dormancy=allows_dormancy,
+            own_ticket=lambda: self.tickets.admission.greeting.ticket,
+            why_refused=self._why_refused,
         )
         self._unpaired: dict[tuple[NodeIncarnation, int], tuple[LinkConnection, asyncio.TimerHandle]] = {}
         """Connections after the handshake that wait for the second connection of their link."""
@@ -121,6 +131,7 @@ class ClusterLinks(OpenLinks[Link]):
         for member in self._cluster.members():
             self._update_member(member.node_id, member.proven_status)
         self._send_heartbeats()
+        self._reviews = [asyncio.create_task(self._review_tickets(), name="cluster tickets")]
 
     def send(self, to: NodeIncarnation, message: bytes) -> bool:
         check_size(message)
@@ -160,7 +171,7 @@ class ClusterLinks(OpenLinks[Link]):
         self._end_all("this node closes its links")
         if self._cluster.is_member:
             self._cluster.driver.take_links(False)
-        tasks = [*self._handshakes, *(dialler.task for dialler in self._diallers.values())]
+        tasks = [*self._handshakes, *self._reviews, *(dialler.task for dialler in self._diallers.values())]
         self._diallers.clear()
         await asyncio.gather(*tasks, return_exceptions=True)
         for link in list(self._links.values()):
@@ -168,8 +179,8 @@ class ClusterLinks(OpenLinks[Link]):
 
     def _end_all(self, reason: str) -> None:
         self._mark_stopped()
-        for handshake in self._handshakes:
-            handshake.cancel()
+        for task in (*self._handshakes, *self._reviews):
+            task.cancel()
         for timer in self._refusals.values():
             timer.cancel()
         for dialler in self._diallers.values():
@@ -203,7 +214,7 @@ class ClusterLinks(OpenLinks[Link]):
         if self._is_stopped or node == self.me.node:
             return
         dialler = self._diallers.get(node)
-        if status in LINKABLE_STATUSES:
+        if self._is_linkable(node, status):
             if node in self._refusals:
                 self._refusals.pop(node).cancel()
             if dialler is not None:
@@ -218,6 +229,9 @@ class ClusterLinks(OpenLinks[Link]):
         if link is not None:
             link.read_ring()
             link.close(f"the member is {status or 'forgotten'} according to the cluster")
+
+    def _is_linkable(self, node: str, status: Status | None) -> bool:
+        return status in LINKABLE_STATUSES or (status in ("dead", None) and node in self._cluster.unheard)
 
     def _send_heartbeats(self) -> None:
         for link in list(self._links.values()):
@@ -245,6 +259,50 @@ class ClusterLinks(OpenLinks[Link]):
         if pinged:
             with suppress(CoreError):
                 self._pings[self._cluster.driver.begin_flush(PING_SECONDS)] = now, pinged
+
+    # --- tickets ---
+
+    def _why_refused(self, member: NodeIncarnation, greeting: Greeting | None) -> str | None:
+        shown = _with_ticket(greeting)
+        if shown is None and self.tickets.lacks_ticket_of(member):
+            known = self._cluster.member(member.node)
+            if known is None or known.suspected:
+                return "it shows no ticket, and gossip cannot vouch for it"
+        return self.tickets.refusal_reason(member, shown)
+
+    async def _review_tickets(self) -> None:
+        while True:
+            await asyncio.sleep(REVIEW_SECONDS)
+            for link in list(self._links.values()):
+                if (reason := self.tickets.review(link.member)) is not None:
+                    self.close(link.member, reason)
+            members = [member for member in self._cluster.members() if member.node_id != self.me.node]
+            for member in members:
+                self._track_unheard(member)
+            doubtful = {member.address for member in members if member.address and self._is_doubtful(member)}
+            linked = {member.address for member in members if member.address and member.node_id in self._links}
+            await self._poll.ask(doubtful, linked)
+
+    def _track_unheard(self, member: events.Member) -> None:
+        """Keep a member in `ClusterMember.unheard` from the lapse of a ticket until gossip hears the member again."""
+        node, unheard = member.node_id, self._cluster.unheard
+        if member.status in ("left", "banned"):
+            unheard.pop(node, None)
+        elif self.tickets.has_lapsed_with(node):
+            if member.address:
+                unheard[node] = member
+        elif node in unheard and (node not in self._links or self._cluster.hears(node)):
+            del unheard[node]
+            self._update_member(node, self._cluster.manager.proven_status(node))
+        elif node in unheard:
+            self._cluster.rejoin_if_forgotten(member)
+
+    def _is_doubtful(self, member: events.Member) -> bool:
+        link = self._links.get(member.node_id)
+        if member.node_id in self._cluster.unheard:
+            return True
+        is_expected = member.takes_links and member.proven_status in LINKABLE_STATUSES
+        return is_expected and (link is None or member.suspected or self.tickets.lacks_ticket_of(link.member))
 
     # --- incoming connections ---
 
@@ -293,7 +351,7 @@ class ClusterLinks(OpenLinks[Link]):
         The wait is necessary because a new handshake replaces the keys that decrypt the packets of the previous link.
         """
         status = self._cluster.manager.proven_status(node)
-        if status not in LINKABLE_STATUSES:
+        if not self._is_linkable(node, status):
             if node not in self._refusals and len(self._refusals) < MAX_HANDSHAKES:
                 loop = asyncio.get_running_loop()
                 self._refusals[node] = loop.call_later(REFUSAL_LOG_DELAY_SECONDS, self._log_refusal, node, status)
@@ -332,15 +390,18 @@ class ClusterLinks(OpenLinks[Link]):
     def address_of(self, node: str) -> str | None:
         """Return the address where a member accepts links, which is its gossip address, or None if it accepts none."""
         member = self._cluster.driver.member(node)
+        if member is None or member.address is None:
+            member = self._cluster.unheard.get(node)
         return member.address if member is not None and member.takes_links else None
 
     def open(self, out: LinkConnection, into: LinkConnection) -> Link | None:
-        """Open a link from its two authenticated connections. Return None if the member already has a link."""
+        """Open a link from its two authenticated connections. Return None if the member has a link, or is refused by now."""
         node = out.member.node
-        if node in self._links or self._is_stopped:
+        if node in self._links or self._is_stopped or self._why_refused(out.member, out.greeting):
             out.socket.close()
             into.socket.close()
             return None
+        self.tickets.opened(out.member, _with_ticket(out.greeting))
         link = self._links[node] = Link(self, self.handshaker.pairwise, out, into, self._max_waiting)
         self._monitor.links[node] = link.liveness
         log.info("opened a link to a member", extra={"member": node, "life": link.member.life})
@@ -384,6 +445,10 @@ class ClusterLinks(OpenLinks[Link]):
             self._pings_until[link.member.node] = time.monotonic() + MAX_STALL_SECONDS
         self._notify(self._listener.unlinked, link.member, link.is_complete)
         link.ended.set()
+
+
+def _with_ticket(greeting: Greeting | None) -> admission.Greeting | None:
+    return None if greeting is None or greeting.ticket is None else admission.Greeting(greeting.hello, greeting.ticket)
 
 
 class Dialler:

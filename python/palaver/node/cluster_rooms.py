@@ -135,6 +135,7 @@ class RoomRouterDriver:
             name=cluster.name,
             voter=voter,
         )
+        router.links.tickets = self.links.tickets
         router.roster.set_location(*self._location)
         self._announce_app(router.roster)
         self.forwarding.start(router, plane.messages)

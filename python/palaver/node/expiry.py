@@ -24,6 +24,10 @@ TICKET_WARNING_SECONDS: Final = 31 * 86_400
 """Time before the expiry of a node ticket at which the operator is warned, in seconds. Nothing renews a ticket automatically,
 and the tickets of a cluster often expire on the same day."""
 RENEWAL_ADVICE: Final = "renew it; the node reloads the file automatically"
+TICKET_ADVICE: Final = (
+    "renew the ticket: save the output of `palaver cluster invite --key KEY` as the file `invitation` in the node's state "
+    "directory, and send SIGHUP (`palaver cluster id` prints KEY)"
+)
 
 
 class CredentialExpiry(NamedTuple):
@@ -52,8 +56,7 @@ def find_expiries(node: NodeParts) -> Iterator[tuple[str, CredentialExpiry]]:
         if certificate and (timestamp := certificate_expiry(certificate)) is not None:
             yield setting, CredentialExpiry(timestamp, warning_seconds=warning_seconds_for(certificate.encode()))
     if node.cluster is not None and (ticket := node.cluster.keeper.credentials) is not None:
-        advice = "give the node a new ticket (palaver cluster invite)"
-        yield "cluster.invitation", CredentialExpiry(ticket.not_after, advice, TICKET_WARNING_SECONDS)
+        yield "cluster.invitation", CredentialExpiry(ticket.not_after, TICKET_ADVICE, TICKET_WARNING_SECONDS)
     for group, access in (("cluster", settings.cluster), ("events", settings.events)):
         for name, file, read in (
             ("nats_credentials", access.nats_credentials, _nats_user_expiry),

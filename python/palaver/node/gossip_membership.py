@@ -24,6 +24,7 @@ from palaver.gossip.member import ClusterMember, Vitals
 from palaver.gossip.seed_filter import other_nodes
 from palaver.links.identity_query import REPLACED, IdentityAnswer, IdentityQueries, TwinReplacement
 from palaver.links.port import NodeIncarnation
+from palaver.links.tcp import ClusterLinks
 from palaver.settings import ClusterSettings
 from palaver.settings.cluster_rules import parse_advertised
 from palaver.settings.workers import Worker
@@ -130,6 +131,16 @@ class GossipMembership(ClusterMember):
                 asyncio.create_task(self._search_seeds(), name="cluster seed search"),
                 asyncio.create_task(self._store_addresses(), name="cluster addresses"),
             ]
+
+    def open_links(self) -> ClusterLinks:
+        """Create this node's links with the other members. Must be called once, after `start`."""
+        return ClusterLinks(
+            self,
+            pings_quiet_members=True,
+            allows_dormancy=True,
+            on_drain_request=self.replacement.request_drain,
+            earlier_addresses=(*self._stored[1:], *map(format_address, self.manager.seeds)),
+        )
 
     async def close(self) -> None:
         await cancel_and_wait(self._conflict)

@@ -13,6 +13,7 @@ from palaver.node.cluster_rooms import may_link
 from palaver.node.connection_checks import check_peer_connections, check_sfu_connections
 from palaver.node.expiry import find_expiries
 from palaver.node.health import HealthIssue
+from palaver.node.ticket_health import check_conflicts, find_conflicts
 from palaver.node.voter_health import advise_on_votes, check_votes
 from palaver.observe.load import Resource
 from palaver.records.record_kinds import kind_named
@@ -48,6 +49,7 @@ def find_issues(node: NodeParts) -> Iterator[HealthIssue]:
     """Yield all health issues, first those that keep clients away."""
     yield from check_gate(node)
     yield from check_readiness(node)
+    yield from check_conflicts(node)
     yield from check_load(node)
     yield from check_state_directory(node)
     yield from check_records(node)
@@ -78,6 +80,8 @@ def check_gate(node: NodeParts) -> Iterator[HealthIssue]:
             f"install release {OLDEST_RELEASE} here and on all other nodes first, one at a time, or stop all nodes and "
             "start them with this release (docs/upgrading.md)"
         )
+    elif conflict := next(check_conflicts(node), None):
+        advice = conflict.message
     elif majority and majority.is_minority and majority.missing_names:
         advice = f"{majority.why_no_majority()}; {advise_on_votes(node, majority)}".removeprefix(f"{closure.cause}; ")
     elif cluster.nats:
@@ -220,7 +224,8 @@ def check_cluster(node: NodeParts) -> Iterator[HealthIssue]:
     if cluster.why_displaced() is not None:
         return
     has_joined = rooms.why_not_joined() is None
-    if why_alone is not None and has_joined:
+    conflicts = find_conflicts(node)  # these members run, and have issues of their own
+    if why_alone is not None and has_joined and not conflicts:
         advice = "check that other nodes run and are reachable from this one (palaver reachability); leases need them"
         yield HealthIssue("alone", why_alone, advice)
     if rooms.has_started:
@@ -234,7 +239,9 @@ def check_cluster(node: NodeParts) -> Iterator[HealthIssue]:
             "or accept expired ones"
         )
         yield HealthIssue("clock", summary, advice)
-    others = [member for member in cluster.members() if member.node_id != cluster.node_id]
+    others = [
+        member for member in cluster.members() if member.node_id != cluster.node_id and member.node_id not in conflicts
+    ]
     alive = [member for member in others if member.status == "alive"]
     for other in alive:
         if other.name == cluster.name:

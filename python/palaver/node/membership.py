@@ -12,10 +12,11 @@ from palaver.cluster import ClusterMember, Vitals
 from palaver.core import events
 from palaver.gossip.credential_keeper import NodeCredentialManager
 from palaver.gossip.identity import IdentityStore, workers_share_invitation
+from palaver.gossip.invitation import Invitation
 from palaver.links.identity_query import TwinReplacement
 from palaver.links.nats.client import require_client
 from palaver.links.port import Links, LinkTrafficStats, NodeIncarnation
-from palaver.links.tcp import ClusterLinks
+from palaver.links.tickets import TicketGate
 from palaver.node.gossip_membership import GossipMembership
 from palaver.settings import ClusterSettings, Settings
 from palaver.settings.addresses import ANY_ADDRESS, url_host
@@ -78,11 +79,16 @@ class Membership(Protocol):
     async def accept_notice(self, payload: bytes) -> None:
         """Apply a signed update from the cluster's authority, such as new keys, and forward it to all members."""
 
+    async def renew(self, invitation: Invitation) -> None:
+        """Store and announce the ticket of a renewed invitation. Raises SettingsError."""
+
     def reconfigure(self, settings: ClusterSettings) -> None: ...
 
 
 class InterNodeLinks(Links, Protocol):
     """Links to other nodes, over TCP or NATS, that carry messages about rooms and report traffic statistics."""
+
+    tickets: TicketGate
 
     def figures(self) -> Sequence[LinkTrafficStats]: ...
     def totals(self) -> dict[str, int]: ...
@@ -121,9 +127,8 @@ def create_membership(
 
 def links_of(membership: Membership) -> InterNodeLinks:
     """Return the TCP or NATS links that belong to a started membership."""
-    if isinstance(membership, ClusterMember):
-        on_request = membership.replacement.request_drain
-        return ClusterLinks(membership, pings_quiet_members=True, allows_dormancy=True, on_drain_request=on_request)
+    if isinstance(membership, GossipMembership):
+        return membership.open_links()
     return _over_nats(membership).open_links()
 
 

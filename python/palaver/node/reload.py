@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 from palaver.errors import PalaverError, SettingsError
 from palaver.gossip.identity import check_invitation
+from palaver.gossip.invitation import MissingInvitation, read_invitation
 from palaver.observe.logs import configure as configure_logs
 from palaver.settings import Settings, Source, reloaded, remarks
 from palaver.settings.load import CREDENTIALS_VARIABLE, credentials
@@ -42,6 +43,9 @@ ReloadContext = Callable[[], AbstractContextManager[object]]
 CHECK_SECONDS: Final = 20.0
 """Interval at which settings, secrets and certificates are checked for changes, in seconds. A check takes 0.5 ms, or 20 ms
 after a change."""
+RENEWAL_FILE: Final = "invitation"
+"""Name of a file in the state directory from which a reload takes a renewed invitation. The variables of a container and the
+credentials of a systemd service cannot change while the node runs."""
 
 
 class ReloadableParts(Protocol):
@@ -167,10 +171,28 @@ class SettingsReloader:
         self._secret_files, self._files = secret_files, files
         self.problem, self._rejected, self._has_failed = "", None, False
         await self._node.key_sets.configure(settings.auth)
+        if await self._renew_ticket(new.cluster.invitation):
+            need_restart = tuple(path for path in need_restart if path != "cluster.invitation")
+        if settings.node.state_dir:
+            await self._renew_ticket(f"file:{machine_directory(settings, self._node.worker) / RENEWAL_FILE}")
         log.info("settings reloaded", extra={"changed": changed})
         self.log_warnings()
         if need_restart:
             log.warning("these settings only take effect after a restart: %s", ", ".join(need_restart))
+        return True
+
+    async def _renew_ticket(self, invitation: str) -> bool:
+        """Take the ticket of an invitation if that ticket is newer. Return whether the invitation is usable."""
+        cluster, worker = self._node.cluster, self._node.worker
+        if not invitation or cluster is None or cluster.keeper.credentials is None or (worker and worker.invitation):
+            return False
+        try:
+            await cluster.renew(await asyncio.to_thread(read_invitation, invitation))
+        except MissingInvitation:
+            return False
+        except SettingsError as error:
+            log.error("the ticket of this node is not renewed: %s", error)
+            return False
         return True
 
     async def _prepare(self, settings: Settings) -> list[Callable[[], None]]:

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Final, Literal
 
 from palaver.node.health import HealthIssue
+from palaver.node.ticket_health import find_conflicts
 
 if TYPE_CHECKING:
     from palaver.node.parts import NodeParts
@@ -15,7 +16,7 @@ if TYPE_CHECKING:
 
 ADVICE: Final = {
     "disk": "free, repair or replace the disk of {names}",
-    "ticket": "a ticket has expired or was revoked: renew the invitation of this node or of {names} (palaver cluster invite)",
+    "ticket": "renew the expired or revoked ticket of this node or of {names}, as the health issue about tickets says",
     "clock": "synchronize the clocks of this node and of {names} with NTP",
     "link": "allow TCP on cluster.port to and from {names}, or end the stall of the event loop there",
     "abstaining": "restart {names}, whose first worker has failed or has left the cluster",
@@ -100,4 +101,4 @@ def _unlinked_machines(node: NodeParts, majority: Majority) -> set[str]:
 
 def _refusals(node: NodeParts) -> Mapping[str, Literal["ticket", "clock"]]:
     """Return why this node and a running machine refuse each other, by the machine's name."""
-    return {}
+    return {conflict.name: conflict.cause for conflict in find_conflicts(node).values()}

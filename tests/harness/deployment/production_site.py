@@ -91,13 +91,14 @@ class Site(NamedTuple):
         for machine in self.machines.values():
             await wait_until(partial(_has_all_members, machine))
 
-    async def renew_invitation(self, name: str) -> None:
+    async def renew_invitation(self, name: str, *, is_running: bool = False) -> None:
         """Run the page's steps that renew the invitation of one node."""
         steps = (ROOT / PAGE).read_text().partition("## Renewing the invitations")[2]
-        print_key, invite, restart = re.findall(r"`([^`]+)`$", steps, re.MULTILINE)
+        print_key, invite, reload, restart = re.findall(r"`([^`]+)`$", steps, re.MULTILINE)
         key = await self.machines[name].run(print_key)
         invitation = await self.computer.run(f"{invite.replace('KEY', key.strip())} 2>/dev/null")
-        await self.machines[name].run(f"echo '{invitation}' > /etc/palaver/secrets/cluster.invitation; {restart}")
+        file = "/var/lib/palaver/invitation" if is_running else "/etc/palaver/secrets/cluster.invitation"
+        await self.machines[name].run(f"echo '{invitation}' > {file}; {reload if is_running else restart}")
 
     def secret(self, setting: str) -> str:
         return (self.computer.home / "prod/setup/secrets" / setting).read_text().strip()

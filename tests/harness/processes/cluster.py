@@ -25,8 +25,9 @@ class ClusterNode:
         self.process = process.process
         self.running = process
         self.http: str = where["http"]
-        self.gossip: str = where.get("gossip", "")  # a node that uses NATS has no gossip address
-        self.node_id: str = where["nodeId"]
+        first = where.get("workers", [where])[0]
+        self.gossip: str = first.get("gossip", "")  # a node that uses NATS has no gossip address
+        self.node_id: str = first["nodeId"]
 
     def get(self, path: str) -> Any:
         return self._ask("GET", path)

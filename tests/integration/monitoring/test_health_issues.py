@@ -70,6 +70,8 @@ ALERTS = {
     "tokens": "PalaverRefusesTokens",
     "clock": "PalaverClockWrong",
     "banned": "PalaverBanned",
+    "expired": "PalaverNotReady",
+    "ticket": "PalaverTicketsInvalid",
     "alone": "PalaverAlone",
     "parted": "PalaverNotReady",
     "majority": "PalaverNoMajority",
@@ -289,6 +291,30 @@ async def displaced(directory: Path) -> AsyncIterator[RunningNode]:
         watched(cluster=cluster) as first,
         watched(cluster=cluster | {"seeds": (first.node.cluster.address,)}) as node,
     ):
+        yield node
+
+
+@asynccontextmanager
+async def valid_and_expired(directory: Path) -> AsyncIterator[tuple[RunningNode, RunningNode]]:
+    authority = Authority.create(directory / "authority", "palaver")
+
+    def invited(name: str, ttl_seconds: int, *seeds: str) -> Scene:
+        token = authority.invite(name=name, ttl_seconds=ttl_seconds, seeds=seeds).token()
+        return watched(cluster={"enabled": True, "invitation": token})
+
+    async with invited("a", 365 * 86_400) as first, invited("b", 3, first.node.cluster.address) as second:
+        yield first, second
+
+
+@asynccontextmanager
+async def ticket(directory: Path) -> AsyncIterator[RunningNode]:
+    async with valid_and_expired(directory) as (node, _):
+        yield node
+
+
+@asynccontextmanager
+async def expired(directory: Path) -> AsyncIterator[RunningNode]:
+    async with valid_and_expired(directory) as (_, node):
         yield node
 
 

@@ -22,6 +22,7 @@ from palaver.links.nats.handshake import (
     machine_id,
 )
 from palaver.links.port import NodeIncarnation
+from palaver.links.tickets import TicketGate
 
 if TYPE_CHECKING:
     from palaver.links.nats.links import NatsLinks
@@ -68,7 +69,8 @@ class NatsDiscovery:
 
     def __init__(self, keeper: NodeCredentialManager, banned: Container[str], name: str, links: NatsLinks) -> None:
         self.subjects = NatsSubjects(keeper.cluster)
-        self.admission = MemberAdmission(keeper, links.me.life, banned)
+        self.admission = MemberAdmission(keeper, links.me.life, banned, name)
+        self.tickets = TicketGate(self.admission)
         self.pairwise = self.admission.pairwise
         self._me = links.me
         self._name = name
@@ -154,7 +156,8 @@ class NatsDiscovery:
             self.on_later_twin()
         if member.node == self._me.node or self._links.refuses_greeting(member):
             return None
-        refusal = self.admission.refusal_reason(greeting)
+        self.tickets.observe(greeting)
+        refusal = self._refusal_reason(member, greeting)
         if refusal is not None:
             self._log_refusal(member, refusal)
             self.recent_refusal, self._heartbeats_since_refusal = refusal, 0
@@ -163,8 +166,11 @@ class NatsDiscovery:
             return None
         return member
 
+    def _refusal_reason(self, member: NodeIncarnation, greeting: Greeting) -> str | None:
+        return self.admission.key_problem(greeting) or self.tickets.refusal_reason(member, greeting)
+
     def _log_refusal(self, member: NodeIncarnation, reason: str) -> None:
-        if self._links.may_log_refusal():
+        if not self._is_linked(member) and self._links.may_log_refusal():
             log.warning("refused a link to a node that may not be a member: %s", reason, extra={"member": member.node})
 
     def _is_linked(self, member: NodeIncarnation) -> bool:
@@ -215,7 +221,7 @@ class NatsDiscovery:
         if pending is None or pending.link != proof.link:
             return
         del self._pending_requests[opened.sender_id]
-        if (refusal := self.admission.refusal_reason(pending.greeting)) is None:
+        if (refusal := self._refusal_reason(pending.member, pending.greeting)) is None:
             self._links.open_link(pending.member, pending.greeting, proof)
-        else:  # banned since the request
+        else:  # banned or expired since the request
             self._log_refusal(pending.member, refusal)

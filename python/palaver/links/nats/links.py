@@ -49,11 +49,12 @@ from palaver.links.port import (
     NodeIncarnation,
     check_size,
 )
+from palaver.links.tickets import REVIEW_SECONDS
 from palaver.settings.groups import ClusterSettings
 
 log = logging.getLogger(__name__)
 
-ADMISSION_HEARTBEATS: Final = 240
+ADMISSION_HEARTBEATS: Final = round(REVIEW_SECONDS / HEARTBEAT_SECONDS)
 """Interval between checks whether members are still admitted or their tickets have expired, in heartbeats."""
 
 
@@ -83,6 +84,7 @@ class NatsLinks(OpenLinks[NatsLink]):
         self._banned = banned
         self._on_notice = on_notice
         self.discovery = NatsDiscovery(keeper, banned, name, self)
+        self.tickets = self.discovery.tickets
         subjects = self.discovery.subjects
         own_subjects = subjects.all_members, subjects.of(self.me, "*")
         self.connection = NatsConnection(settings, name, own_subjects, self)
@@ -189,7 +191,7 @@ class NatsLinks(OpenLinks[NatsLink]):
                     self.discovery.handle_request(decode(payload, type=LinkRequest))
                 case "beacon":
                     self._beacons.receive(payload)
-        except (CoreError, DecodeError) as error:
+        except (CoreError, DecodeError, UnicodeDecodeError) as error:
             log.debug("ignored an invalid message over NATS: %s", error)
 
     # --- for NatsDiscovery ---
@@ -217,6 +219,7 @@ class NatsLinks(OpenLinks[NatsLink]):
             self.connection.publish(subject, pairwise.seal(member.node, payload, type=kind))
             return self.connection.published
 
+        self.tickets.opened(member, greeting)
         self._links[member.node] = NatsLink(
             member=member,
             number=proof.link,
@@ -267,6 +270,7 @@ class NatsLinks(OpenLinks[NatsLink]):
             greeting = decode(opened.payload, type=Greeting)
             if self.discovery.admission.sender_of(greeting) == link.member:
                 link.greeting = greeting
+                self.tickets.observe(greeting)
             return
         try:
             messages = link.receive(opened.payload)
@@ -299,7 +303,7 @@ class NatsLinks(OpenLinks[NatsLink]):
     def check_admission(self) -> None:
         """End the links with members that are no longer admitted."""
         for link in list(self._links.values()):
-            refusal = self.discovery.admission.refusal_reason(link.greeting)
+            refusal = self.discovery.admission.key_problem(link.greeting) or self.tickets.review(link.member)
             if refusal is not None:
                 self._end_link(link, refusal, LINK_CLOSED)
 

@@ -18,6 +18,7 @@ from nats.aio.client import Client
 from palaver.core import CoreError, PairwiseLinks, StateStore, events
 from palaver.errors import SettingsError, StartError
 from palaver.gossip.credential_keeper import NodeCredentialManager, log_notice_error
+from palaver.gossip.invitation import Invitation
 from palaver.gossip.member import explain_view_error
 from palaver.gossip.notice import NoticeError, is_notice
 from palaver.links.identity_query import REPLACED, TwinReplacement
@@ -260,6 +261,9 @@ class NatsMembership:
             self._announce_change(changed)
 
         await self.keeper.run_on_thread(partial(self._notices.apply, payload), forward)
+
+    async def renew(self, invitation: Invitation) -> None:
+        await self.keeper.run_on_thread(partial(self.keeper.renew, invitation), self._announce_change)
 
     def _handle_notice(self, notice: bytes) -> None:
         if self._notices.bans.get(notice[32:48].hex()) == notice:  # each new link repeats all bans
