@@ -114,7 +114,7 @@ impl Network {
                 if storage.is_contradicted() {
                     return;
                 }
-                let reply = Message::Reply(number, answer(&raft, request).await.unwrap_or_default());
+                let reply = Message::Reply(number, answer(&raft, &storage, request).await.unwrap_or_default());
                 lock(&self.0).outgoing.push((sender, encode(&reply)));
             }
             Ok(Message::Reply(number, reply)) => {
@@ -138,9 +138,20 @@ impl Network {
     }
 }
 
-async fn answer(raft: &Raft<Types, Storage>, request: Request) -> serde_json::Result<Value> {
+/// Return whether a request only asks if this voter has voted in a later term, and the answer is no.
+///
+/// That answer promises nothing, so it need not wait for the disk. A leader that was elected after this disk had failed knows of
+/// no matching entry, and therefore sends such heartbeats.
+fn is_bare_heartbeat(request: &AppendEntriesRequest<Types>, storage: &Storage) -> bool {
+    request.entries.is_empty() && request.prev_log_id.is_none() && Some(request.vote) >= storage.vote()
+}
+
+async fn answer(raft: &Raft<Types, Storage>, storage: &Storage, request: Request) -> serde_json::Result<Value> {
     use serde_json::to_value;
     match request {
+        Request::Append(request) if storage.is_awaited() && is_bare_heartbeat(&request, storage) => {
+            to_value(AppendReply::Matched(None))
+        }
         Request::Append(request) => to_value(raft.append_entries(request).await.ok().map(AppendReply::from_result)),
         Request::PreVote(request) => to_value(raft.pre_vote(request).await.ok()),
         Request::Vote(request) => to_value(raft.vote(request).await.ok()),

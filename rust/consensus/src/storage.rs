@@ -66,6 +66,8 @@ struct Contents {
     committed: Option<LogIdOf<Types>>,
     /// Whether a leader has contradicted a committed entry.
     is_contradicted: bool,
+    /// Number of writes that openraft waits for. It handles no request meanwhile.
+    awaited_writes: usize,
     /// Rows that the caller has not taken yet, and the callbacks that wait for these rows.
     unwritten: (Vec<Row>, Vec<OnWritten>),
     /// Callbacks of each batch that the caller is writing, oldest first.
@@ -149,6 +151,10 @@ impl Storage {
         lock(&self.0).is_contradicted
     }
 
+    pub(crate) fn is_awaited(&self) -> bool {
+        lock(&self.0).awaited_writes > 0
+    }
+
     /// Return the next batch of rows, if there is one. Each batch needs one call of `confirm_batch`.
     pub(crate) fn take_batch(&self) -> Option<Vec<Row>> {
         let mut contents = lock(&self.0);
@@ -170,7 +176,10 @@ impl Storage {
         let (sender, written) = oneshot::channel();
         change(&mut lock(&self.0));
         lock(&self.0).unwritten.1.push(Box::new(move || sender.send(()).unwrap_or_default()));
-        written.await.map_err(io::Error::other)
+        lock(&self.0).awaited_writes += 1;
+        let result = written.await;
+        lock(&self.0).awaited_writes -= 1;
+        result.map_err(io::Error::other)
     }
 }
 

@@ -156,6 +156,18 @@ def test_calls_and_renewals_need_no_disk(case: str, fault: str) -> None:
     assert (newcomer.is_holder, is_agreed(cluster), lost_votes(cluster)) == (True, True, {()})
 
 
+@pytest.mark.parametrize("fault", ["full", "hanging"])
+def test_a_voter_without_a_disk_answers_the_heartbeats_of_a_later_leader(fault: str) -> None:
+    cluster = expecting(3, AgingCluster)(*"abc", settings=REFUSE)
+    break_disk(cluster, first := leader(cluster), fault)
+    holder = Claimant(cluster, first)
+    cluster.advance(8)
+    (follower,) = cluster.others(first, leader(cluster))
+    cluster.kill(follower)
+    cluster.advance(20)
+    assert (holder.is_holder, len(holder.holds), majority(cluster)) == (True, 1, {*cluster.others()})
+
+
 def test_a_renewal_that_needs_the_disk_does_not_delay_the_others_of_its_message() -> None:
     cluster, results = Cluster("a"), {}
     own = majority_at(cluster, "a")

@@ -105,7 +105,7 @@ class Consensus:
 
     @property
     def missing(self) -> Group:
-        """Voters that answer no heartbeats."""
+        """Voters that are not linked."""
         return {voter: name for voter, name in self.voters.items() if voter not in self.present}
 
     @property
@@ -113,6 +113,11 @@ class Consensus:
         """Missing voters whose machines are linked under another id, because they have discarded or restored their logs."""
         lineages = set(map(lineage_of, self.present))
         return {voter for voter in self.missing if lineage_of(voter) in lineages}
+
+    @property
+    def answering(self) -> set[int]:
+        """Voter ids of the linked machines whose logs are open."""
+        return {voter for voter, status in self.present.items() if status.has_log}
 
     @property
     def writable(self) -> set[int]:
@@ -230,7 +235,7 @@ class Consensus:
 
     def _leader_term(self) -> int:
         """Return the term in which this node leads and has links with a majority, or 0."""
-        if self.log is None or not is_majority(self.present.keys(), self.log.latest.groups):
+        if self.log is None or not is_majority(self.answering, self.log.latest.groups):
             return 0
         is_removed = self.log.is_committed and self.own_id not in merge_groups(self.log.latest.groups)
         return 0 if is_removed else self.log.leader_term

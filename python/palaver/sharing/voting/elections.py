@@ -161,6 +161,7 @@ class Elections:
         consensus = self._consensus
         if consensus.leader is not None or consensus.awaits_other_machine or not consensus.roster.has_answers:
             return False
+        if consensus.store.problem and consensus.can_write:  # an unwritten vote of its own would silence this voter
+            return False
         is_current = log.latest.index >= consensus.committed.index  # an older log could only win among backups
-        reachable = {voter for voter, status in consensus.present.items() if status.has_log}
-        return is_current and is_majority(reachable, log.latest.groups or consensus.groups)
+        return is_current and is_majority(consensus.answering, log.latest.groups or consensus.groups)
