@@ -33,7 +33,7 @@ from palaver.net.http_client import HttpClient, HttpResponse
 from palaver.net.outgoing import RequestFailed
 from palaver.settings import Settings, Worker
 from palaver.storage.disk_access import accesses_disk
-from palaver.storage.disk_threads import PolledFile, on_disk
+from palaver.storage.disk_threads import RECENT_SECONDS, PolledFile, on_disk
 from palaver.storage.private_file import write_private
 from palaver.tasks import cancel_and_wait, run_in_daemon_thread
 from palaver.timeouts import timeout_after
@@ -217,7 +217,7 @@ class CertificateManager:
         if self.certificate is None and not self.is_ordering_process:
             with suppress(SettingsError):  # `run` reports the error
                 self._load_changed_files()
-        version = self._polled[self._store.challenge_file].poll()
+        version = self._polled[self._store.challenge_file].recent()
         if version is None:
             return None
         if version != self._challenge[0]:
@@ -312,6 +312,7 @@ class CertificateManager:
         if challenge is not None:
             try:
                 await on_disk(store.challenge_file, write_private, store.challenge_file, challenge)
+                await asyncio.sleep(RECENT_SECONDS)  # until every worker sees the file
                 await run_in_daemon_thread(session.validate)
             finally:
                 await self._remove_challenge()

@@ -62,7 +62,7 @@ def find_expiries(node: NodeParts) -> Iterator[tuple[str, CredentialExpiry]]:
             ("nats_credentials", access.nats_credentials, _nats_user_expiry),
             ("nats_ca", access.nats_ca, certificate_expiry),
         ):
-            if file and (timestamp := _polled_expiry(file, read).poll()) is not None:
+            if file and (timestamp := _polled_expiry(file, read).recent()) is not None:
                 yield f"{group}.{name}", CredentialExpiry(timestamp)
 
 

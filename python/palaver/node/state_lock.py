@@ -70,7 +70,7 @@ class StateLock:
     @property
     def is_deleted(self) -> bool:
         """Whether the lock file, and probably its directory, has been deleted while the lock is held."""
-        return self._is_deleted.poll()
+        return self._is_deleted.recent()
 
     def _has_no_name(self) -> bool:
         with contextlib.suppress(OSError):

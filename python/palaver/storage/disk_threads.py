@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import threading
+import time
 from collections.abc import Callable
 from concurrent.futures import Future, InvalidStateError, wait
 from contextlib import suppress
@@ -21,6 +22,8 @@ THREADS_PER_PATH: Final = 8
 """Maximum number of threads that `on_disk` and `read_disk` use for one path."""
 POLL_WAIT_SECONDS: Final = 0.25
 """Time for which a PolledFile blocks when its disk begins to hang, in seconds. Members notice a stall after about a second."""
+RECENT_SECONDS: Final = 0.1
+"""Time for which `PolledFile.recent` reuses a result, in seconds. A poll costs about as much as a TLS handshake."""
 
 unfinished_calls: Final[dict[DiskCall[Any], None]] = {}
 """Queued and running calls of all DiskThreads. Iterate over a copy."""
@@ -136,6 +139,14 @@ class PolledFile(Generic[T]):
     def __init__(self, path: AnyPath, read: Callable[[], T], default: T) -> None:
         self._thread, self._read, self._value = DiskThreads(path), read, default
         self._late: Future[T] | None = None
+        self._next_poll_at = 0.0
+
+    def recent(self) -> T:
+        """Poll at most once in RECENT_SECONDS, for callers that run for each connection or request."""
+        if (now := time.monotonic()) < self._next_poll_at:
+            return self._value
+        self._next_poll_at = now + RECENT_SECONDS
+        return self.poll()
 
     def poll(self) -> T:
         """Return the result of `read`. Return an earlier result, or the default, while the disk is slow."""
