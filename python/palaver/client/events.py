@@ -9,6 +9,8 @@ from typing import Any
 
 from msgspec import Struct
 
+from palaver.time_slice import TimeSlice
+
 BACKLOG = 10_000
 """Maximum number of queued events. Beyond that, the oldest are dropped and the reader gets `eventsDropped`."""
 
@@ -59,6 +61,7 @@ class EventStream:
         self._ready = asyncio.Event()
         self._error: Exception | None = None
         self._has_ended = False
+        self._slice = TimeSlice()
 
     def put(self, event: Event) -> None:
         if len(self._events) >= BACKLOG:
@@ -76,6 +79,7 @@ class EventStream:
         return self
 
     async def __anext__(self) -> Event:
+        await self._slice.share()
         while True:
             if self._dropped:
                 count, self._dropped = self._dropped, 0

@@ -14,6 +14,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mappin
 from concurrent.futures import Future
 from contextlib import suppress
 from pathlib import Path
+from time import monotonic
 from typing import Any, Final, Self, TypedDict, TypeVar, Unpack
 
 from palaver.core._native import ClusterDriver, KeyManager, MapReplica, NodeMetadata, rendezvous, sign_ticket
@@ -42,6 +43,7 @@ from palaver.core.types import EngineSetting
 from palaver.errors import SettingsError
 from palaver.storage.private_file import lock_directory
 from palaver.tasks import TaskSet
+from palaver.time_slice import TimeSlice
 from palaver.timeouts import timeout_after, timeout_at
 
 log = logging.getLogger(__name__)
@@ -79,8 +81,6 @@ MAX_HANDLERS: Final = 1024
 """Maximum number of requests that are being answered at once. Further ones are refused."""
 MAX_OTHER_EVENTS: Final = 4096
 """Maximum number of unread events other than messages. The oldest are dropped first."""
-SENDS_PER_TURN: Final = 256
-"""Number of messages after which a task that sends without a pause lets other tasks run."""
 _MESSAGES: Final = (BroadcastReceived, BroadcastsLost, MessageReceived, StreamInterrupted)
 """Events that keep their room in the driver's queue until the program has read them."""
 _ADMISSION_OPTIONS: Final = ("authorities", "allowed_keys", "administrators", "ticket")
@@ -188,7 +188,7 @@ class AsyncCluster:
         self._is_leaving = False
         self._has_ended = False
         self._stop_reason: str | None = None
-        self._sends = 0
+        self._slice = TimeSlice()
         self._own_request_ids = itertools.count(-1, -1)  # the driver's ids are not negative
         self._replies: dict[int, asyncio.Future[bytes]] = {}
         self._flushes: dict[int, asyncio.Future[Flushed]] = {}
@@ -336,6 +336,7 @@ class AsyncCluster:
             raise TypeError("`keys` must be a collection of keys: put a single key into a list")
         keys, owned, weights = list(keys), frozenset[Key](), dict[str, int]()
         while True:
+            await self._slice.share()
             previous, weights = weights, {}
             if (self.has_joined or not self._seeds) and not self._is_leaving:
                 with suppress(StoppedError):
@@ -356,6 +357,7 @@ class AsyncCluster:
 
         Raise TimeoutError if the copy has not arrived in time. The member keeps trying, so a later call can succeed.
         """
+        await self._slice.share()
         self._check_running()
         if self._map is None:
             self._map = SharedMap(MapReplica(self._driver))
@@ -375,13 +377,12 @@ class AsyncCluster:
 
     async def broadcast(self, payload: Payload, *, urgent: bool = False) -> None:
         """Send up to 64 KiB to all other members, and wait for room first if necessary. A cancelled call has sent nothing."""
-        if (self._sends + 1) % SENDS_PER_TURN:
+        if monotonic() < self._slice.ends_at:
             try:  # `_with_room` costs more than a small broadcast
                 self._driver.broadcast(_as_bytes(payload), urgent=urgent)
             except (CapacityError, StoppedError):
                 pass
             else:
-                self._sends += 1
                 return
         await self._with_room(self._driver.broadcast, _as_bytes(payload), urgent=urgent)
 
@@ -428,6 +429,7 @@ class AsyncCluster:
         A result is the reply, or the error that `request` would raise. Members that are dead or have left are not asked.
         """
         payload = _own_payload(payload)
+        await self._slice.share()
 
         async def ask(node_id: str) -> bytes | RequestError | TimeoutError:
             try:
@@ -457,9 +459,8 @@ class AsyncCluster:
         return list(flushed.unconfirmed)
 
     async def _with_room(self, send: Callable[..., T], *arguments: Any, **options: Any) -> T:
-        self._sends += 1
-        if self._sends % SENDS_PER_TURN == 0:
-            await asyncio.sleep(0)
+        if monotonic() >= self._slice.ends_at:
+            await self._slice.share()
         while True:
             try:
                 return send(*arguments, **options)
@@ -485,6 +486,8 @@ class AsyncCluster:
 
     async def __anext__(self) -> Event:
         """Return the next event. The last one is `Stopped`. This class handles requests, replies, flushes and `Writable`."""
+        if monotonic() >= self._slice.ends_at and self._events:
+            await self._slice.share()
         while not self._events:
             if self._stop_reason:
                 raise StopAsyncIteration

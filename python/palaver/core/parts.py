@@ -10,6 +10,7 @@ from weakref import WeakValueDictionary, ref
 
 from palaver.core._native import GossipMessage, KeyManager, MembershipTable, ProductionNode, State
 from palaver.core.errors import StoppedError
+from palaver.time_slice import TimeSlice
 from palaver.timeouts import timeout_after
 
 MAX_LOG_ENTRIES: Final = 4_096
@@ -57,9 +58,11 @@ class NodeParts:
     async def _listen(self, node: ProductionNode, peer: str) -> None:
         """Pass a peer's payloads to the node. Return if the peer is removed, or does not answer a greeting within a second."""
         await self._send(peer, "hello", node.gossip_message().encode())
+        time_slice = TimeSlice()
         try:
             async with timeout_after(1) as greeting:
                 while True:
+                    await time_slice.share()
                     payload = await self.transport.receive(peer)
                     try:
                         kind, data = payload["type"], b64decode(payload["data"])

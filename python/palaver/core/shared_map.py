@@ -10,10 +10,12 @@ from collections.abc import Callable, ItemsView, Iterator, Mapping, ValuesView
 from contextlib import contextmanager, suppress
 from functools import partial
 from queue import SimpleQueue
+from time import monotonic
 from typing import Self
 
 from palaver.core._native import MapReplica
 from palaver.core.errors import StoppedError
+from palaver.time_slice import TimeSlice
 
 log = logging.getLogger(__name__)
 
@@ -108,6 +110,7 @@ class MapChanges:
     def __init__(self, shared: SharedMap) -> None:
         self._map = shared
         self._reader = _add_reader(shared._replica, self)
+        self._slice = TimeSlice()
 
     def __iter__(self) -> Self:
         return self
@@ -127,6 +130,8 @@ class MapChanges:
         return change
 
     async def __anext__(self) -> tuple[str, bytes | None]:
+        if monotonic() >= self._slice.ends_at:
+            await self._slice.share()
         if change := self._poll(StopAsyncIteration):
             return change
         has_notice = asyncio.Event()
