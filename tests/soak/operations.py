@@ -1,10 +1,12 @@
 """Soak test of operations: the chart's pods are added, drained, cloned, restored and restarted while clients hold leases.
 
+Their disks also fill up, slow down and hang, and their tickets expire.
+
     make soak-operations                                    # 36 sequences that follow those of the release tests
     make soak-operations ARGS="--first 7 --count 1"         # repeat one seed
     make soak-operations ARGS="--count 9 --operation restore --operation kill_leader"
 
-Needs root, `ip`, `nft`, `nats-server`, and helm or Go. A seed fixes the cluster and the operator's choices, but not the timing.
+Needs root, `ip`, `nft`, `nats-server`, `cc`, and helm or Go. A seed fixes the cluster and the operator's choices, not the timing.
 A sequence with a violation keeps its history, logs and disks, and the program then exits with 1.
 """
 

@@ -11,13 +11,14 @@ import os
 import re
 import shutil
 import signal
+import sqlite3
 import ssl
 import subprocess
 import sys
 import time
 import uuid
-from collections.abc import AsyncIterator, Collection, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from collections.abc import AsyncIterator, Collection, Iterator, Sequence
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, closing, contextmanager, suppress
 from dataclasses import dataclass, field
 from itertools import count
 from pathlib import Path
@@ -29,6 +30,7 @@ import trustme
 from harness.clients.operator import ADMIN_TOKEN, OPERATOR, Answer, parse_metrics
 from harness.deployment import chart
 from harness.deployment.pod_proxies import Ingress, Sidecar
+from harness.deployment.pod_volume import DiskFault, PodVolume
 from harness.histories.history import Partition
 from harness.networks.host_network import HostNetwork
 from harness.processes.clock_ahead import clock_environment
@@ -126,11 +128,14 @@ class StatefulSet:
         self.pods: dict[str, Pod] = {}
         self.variables: dict[str, str] = {}
         """Environment variables that override those of the chart in pods that start from now on."""
+        self.ticket_seconds: dict[str, int] = {}
+        """Lifetime of the ticket for the next start of a pod, by name, in place of the chart's hundred years."""
         self.clock_shift_seconds = 0
         self.steps: list[tuple[float, str]] = []
         self._network = network
         self._stack = stack
         self._has_sidecars = has_sidecars
+        self._volumes: dict[str, PodVolume] = {}
         self._hosts = count(1)
         self._began = time.monotonic()
         self._outside = network.address(OUTSIDE_HOST)
@@ -194,9 +199,7 @@ class StatefulSet:
             await pod.sidecar.listen()
         self.pods[name] = pod
         self._publish_addresses()
-        for container in self._spec["initContainers"]:
-            result = await self._run(pod, container, _command_of(container))
-            assert result.returncode == 0, result.stdout
+        await self._invite(pod)
         with (pod.directory / "log").open("wb") as log:
             process = subprocess.Popen(
                 **self._invocation(pod, self._container, _command_of(self._container)), stdout=log
@@ -207,6 +210,20 @@ class StatefulSet:
         self._stack.callback(asyncio.create_task(self._probe_readiness(pod)).cancel)
         self.log(f"{name} starts at {pod.address}" + ("" if dns_answer is None else f", DNS answers {[*dns_answer]}"))
         return pod
+
+    async def _invite(self, pod: Pod) -> None:
+        """Run the init containers, which save a new invitation in the state directory."""
+        for container in self._spec["initContainers"]:
+            command = _command_of(container)
+            if seconds := self.ticket_seconds.pop(pod.name, None):
+                command = [re.sub(r"--ttl \w+", f"--ttl {seconds}s", part) for part in command]
+            result = await self._run(pod, container, command)
+            assert result.returncode == 0, result.stdout
+
+    async def renew_ticket(self, name: str) -> None:
+        await self._invite(pod := self.pods[name])
+        pod.process.send_signal(signal.SIGHUP)
+        self.log(f"{name} gets a new invitation and SIGHUP")
 
     async def wait_until_live(self, pod: Pod) -> None:
         async def is_live() -> bool:
@@ -267,6 +284,9 @@ class StatefulSet:
         }
         environ = {name: relocate(value) for name, value in variables.items()} | self.variables
         environ |= {"PATH": f"{PROGRAMS}:{os.environ['PATH']}", "HOSTNAME": pod.name}
+        if volume := self._volumes.get(pod.name):
+            libraries = f"{volume.library} {environ.get('LD_PRELOAD', '')}"
+            environ |= {"LD_PRELOAD": libraries, "POD_VOLUME": str(volume.folder)}
         enter = (*self._network.command(pod.host), "unshare", "--uts", "--mount", "sh", "-ec", ENTER_POD, pod.directory)
         return {
             "args": [*enter, *map(relocate, command)],
@@ -316,7 +336,21 @@ class StatefulSet:
     # --- disks and clocks ---
 
     def disk(self, name: str) -> Path:
-        return self.directory / "disks" / name
+        return self._volumes[name].folder / "state" if name in self._volumes else self.directory / "disks" / name
+
+    def mount_volumes(self, *names: str) -> None:
+        """Give pods disks that can fail, before their first start."""
+        for name in names:
+            self._volumes[name] = self._stack.enter_context(closing(PodVolume(self.disk(name))))
+
+    @contextmanager
+    def failing_disks(self, fault: DiskFault, *names: str) -> Iterator[None]:
+        with ExitStack() as faults:
+            for name in names:
+                faults.enter_context(self._volumes[name].failing(fault))
+                self.log(f"the disk {name} is {fault}")
+            yield
+        self.log("the disks are repaired")
 
     def erase_disk(self, name: str) -> None:
         assert name not in self.pods
@@ -337,6 +371,12 @@ class StatefulSet:
                 self._signal(pod, signal.SIGCONT)
 
         await asyncio.to_thread(copy)
+
+    async def read_votes(self, name: str) -> dict[int, bytes]:
+        """Return the rows of a machine's consensus log from a snapshot of its disk. Only the first worker votes."""
+        await self.copy_disk(name, "snapshot")
+        with closing(sqlite3.connect(min(self.disk("snapshot").rglob("consensus.sqlite")))) as database:
+            return dict(database.execute("SELECT key, CAST(value AS BLOB) FROM votes"))
 
     def advance_clocks(self, seconds: int) -> None:
         """Let time pass while no pod runs."""
@@ -403,6 +443,13 @@ class StatefulSet:
 
     async def leader(self) -> str:
         return (await self.get(next(iter(self.pods.values())), "/v1/cluster"))["leader"]
+
+    async def issues(self, name: str) -> dict[str, str]:
+        """Return the messages of a pod's health issues by kind, with a line for each issue of that kind."""
+        messages: dict[str, list[str]] = {}
+        for issue in (await self.get(self.pods[name], "/v1/node")).get("attention", ()):
+            messages.setdefault(issue["kind"], []).append(issue["message"])
+        return {kind: "\n".join(lines) for kind, lines in messages.items()}
 
     async def why_unhealthy(self, *, needs_formed: bool = True) -> str | None:
         """Return None if all pods are ready, have all links, and agree on the cluster's id, leader and voters.

@@ -6,6 +6,7 @@
 | rival | one pod | claims `wheel`, and takes turns with the other pods' rivals at the lease `baton` |
 | moderator | the ingress | locks a room, bans an identity, and stays in the room |
 | intruder | one pod | joins as the banned identity, and as a stranger to the locked room |
+| monitor | one pod's side port | checks that a node without a leader reports a health issue |
 
 Rivals and intruders ignore readiness, and begin as soon as the pod's port is open.
 """
@@ -17,7 +18,7 @@ import math
 import random
 import time
 from collections.abc import AsyncIterator, Coroutine
-from contextlib import asynccontextmanager, suppress
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from itertools import count
 from typing import Any, Final, NamedTuple
 
@@ -36,6 +37,12 @@ TTL_SECONDS: Final = 30.0
 RETRY_SECONDS: Final = 0.2
 LEASE_SECONDS: Final = 10.0
 """Time within which a running majority must grant leases."""
+REPORT_SECONDS: Final = 30.0
+"""Time within which a node must report a missing vote or leader."""
+VOTING_ISSUES: Final = frozenset(
+    {"majority", "parted", "voters", "disk", "ticket", "expired", "joining", "displaced", "alone"}
+)
+"""Kinds of health issues that explain a missing vote or leader."""
 NOTICEABLE_SECONDS: Final = 1.0
 """Delay of a reply that counts as a disturbance of a call. A wait for a link timeout is longer."""
 PROXY_HEADERS: Final = {"X-Forwarded-For": "203.0.113.1"}
@@ -76,6 +83,7 @@ class Clients:
         for call in self._calls:
             self._spawn(self._compete(call, pod))
         self._spawn(self._intrude(pod))
+        self._spawn(self._monitor(pod))
 
     async def close(self) -> None:
         """End all clients, and stop visiting their locked rooms. Raise the exception of a failed task."""
@@ -118,6 +126,25 @@ class Clients:
 
     async def _listen(self, session: ClientSession, identity: str, history: History) -> None:
         await session.record_events(identity, history.seen)
+
+    async def _monitor(self, pod: Pod) -> None:
+        await pod.port_opened.wait()
+        had_leader_at = self.now()
+        while pod.is_running:
+            view = await self._cluster.ask(pod, "/v1/cluster")
+            if view.status != 200 or view.json.get("leader"):
+                had_leader_at = self.now()
+            elif self.now() > had_leader_at + REPORT_SECONDS and await self._hides_missing_leader(pod):
+                self.violations.append(Violation("no issue", f"{pod.name} has no leader since {had_leader_at:.2f}"))
+                return
+            await asyncio.sleep(1.0)
+
+    async def _hides_missing_leader(self, pod: Pod) -> bool:
+        """Read the leader after the issues, because an election may just have ended."""
+        report, view = [await self._cluster.ask(pod, path) for path in ("/v1/node", "/v1/cluster")]
+        if not report.status == view.status == 200 or view.json.get("leader"):
+            return False
+        return VOTING_ISSUES.isdisjoint(issue["kind"] for issue in report.json.get("attention", ()))
 
     # --- leases ---
 
@@ -168,14 +195,33 @@ class Clients:
             if after[room] is not grant:
                 self.violations.append(Violation("lost lease", f"{grant.client} in {room} at {grant.until:.2f}"))
 
-    async def expect_leases(self) -> None:
-        """Record a violation unless each pod grants a lease within `LEASE_SECONDS`. Raise AssertionError if one never does."""
+    async def expect_leases(self, within: float = LEASE_SECONDS) -> None:
+        """Record a violation unless each pod grants a lease `within` seconds. Raise AssertionError if one never does."""
         began = self.now()
         seconds = max(await asyncio.gather(*map(self._wait_for_lease, self._cluster.pods.values()))) - began
         text = f"{' '.join(sorted(self._cluster.pods))} grant leases after {seconds:.1f} s"
         self._cluster.log(text)
-        if seconds > LEASE_SECONDS:
+        if seconds > within:
             self.violations.append(Violation("late lease", f"{text}, from {began:.2f}"))
+
+    async def claim(self, pod: Pod) -> ClientError | None:
+        """Claim a free lease once, and return the error, or None after a grant."""
+        began, error = self.now(), None
+        async with self._join(self._lobby, name := self._new_name("prober"), pod) as session:
+            try:
+                await session.call("claim", name=name, ttlMs=round(TTL_SECONDS * 1000))
+            except Failed as failure:
+                error = failure.__cause__
+        self._cluster.log(f"{pod.name} answers a claim after {self.now() - began:.1f} s: {error or 'granted'}")
+        return error
+
+    async def use_leases(self, number: int) -> None:
+        """Claim and release leases in turn, so that each adds entries of its own to the voters' logs."""
+        for _ in range(number // 10):  # a session makes few requests, to stay within its rate limit
+            async with self._join(self._lobby, self._new_name("user")) as session:
+                for _ in range(10):
+                    await session.hold(self._new_name("lease"), TTL_SECONDS, 0.0, self._lobby.grants)
+        self._cluster.log(f"{number} leases were used")
 
     async def _wait_for_lease(self, pod: Pod) -> float:
         """Claim a free lease at a pod, and return the time of the grant."""
@@ -196,21 +242,32 @@ class Clients:
     # --- calls that a failure does not concern ---
 
     @asynccontextmanager
-    async def expect_undisturbed_call(self, home: Pod, failing: Pod) -> AsyncIterator[None]:
+    async def expect_undisturbed_call(self, home: Pod, failing: Pod | None = None) -> AsyncIterator[None]:
         """Send messages in a room that `failing` does not own. Record errors, delays and reconnects as violations."""
         for _ in range(50):
             async with self._join(history := self._new_room("bystanders"), "bystander", home) as session:
-                if failing.has_member((await self._cluster.get(home, f"/v1/rooms/{history.room}"))["node"]["name"]):
+                owner = (await self._cluster.get(home, f"/v1/rooms/{history.room}"))["node"]["name"]
+                if failing and failing.has_member(owner):
                     continue
                 seen: list[Seen] = []
                 tasks = self._spawn(session.record_events("bystander", seen)), self._spawn(self._chat(session, home))
-                yield
-                for task in tasks:
-                    task.cancel()
+                try:
+                    yield
+                finally:
+                    for task in tasks:
+                        task.cancel()
                 losses = [event for event in seen if event.name in (*DISCONNECTIONS, *SESSION_LOSSES)]
                 self.violations += [Violation("disturbed call", f"at {home.name}: {event}") for event in losses]
                 return
         raise AssertionError(f"{failing.name} owns every new room")
+
+    @asynccontextmanager
+    async def expect_undisturbed_cluster(self) -> AsyncIterator[None]:
+        """Record a violation for each lease that ends during the block, and for each pod at which a call is disturbed."""
+        async with self.expect_kept_leases(), AsyncExitStack() as calls:
+            for home in self._cluster.pods.values():
+                await calls.enter_async_context(self.expect_undisturbed_call(home))
+            yield
 
     async def _chat(self, session: ClientSession, home: Pod) -> None:
         try:
@@ -227,6 +284,10 @@ class Clients:
         number = len(self._restrictions)
         moderator = self._spawn(self._moderate(self._new_room("locked"), self._new_name("mallory")))
         await wait_until(lambda: moderator.result() if moderator.done() else len(self._restrictions) > number)
+
+    def forget_restrictions(self, after: float) -> None:
+        """Stop checking the locks and bans that are newer than every remaining disk."""
+        self._restrictions = [restriction for restriction in self._restrictions if restriction.at <= after]
 
     async def _moderate(self, history: History, banned: str) -> None:
         async with self._join(history, "moderator", role="owner") as session:

@@ -7,19 +7,25 @@ from __future__ import annotations
 
 import asyncio
 import random
+import re
 import shutil
-from collections.abc import AsyncIterator, Collection
-from contextlib import AsyncExitStack, asynccontextmanager
+from collections.abc import AsyncIterator, Callable, Collection
+from contextlib import AsyncExitStack, asynccontextmanager, nullcontext
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from harness.clients.operator import parse_metrics
+from harness.deployment.pod_volume import DiskFault
 from harness.deployment.stateful_set import RELEASE, Layout, StatefulSet, stateful_set
 from harness.histories.history_call import MAX_HOLD_SECONDS
 from harness.histories.history_judge import Violation, judge
 from harness.histories.history_testbed import Failed
-from harness.histories.operation_clients import Clients
+from harness.histories.operation_clients import REPORT_SECONDS, VOTING_ISSUES, Clients
+from harness.histories.voter_logs import assert_logs_agree
 from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
+from palaver.client import RequestRefused
 
+DISK_OPERATIONS: Final = ("fill_disk", "slow_down_disks", "hang_disk", "make_disk_read_only")
 OPERATIONS: Final = (
     "add",
     "drain",
@@ -31,6 +37,9 @@ OPERATIONS: Final = (
     "fail_dns",
     "close_links",
     "kill_leader",
+    "restore_several",
+    "expire_tickets",
+    *DISK_OPERATIONS,
 )
 """Methods of `Operations` from which random sequences are made."""
 LAYOUTS: Final = [
@@ -42,6 +51,10 @@ FLAP_HOLD_SECONDS: Final = 70
 """Longest hold of a member that was lost twice (60 s, in rust/gossip/src/engine/flap.rs), plus time for gossip of its return."""
 FAULT_SECONDS: Final = MAX_HOLD_SECONDS + 4
 """Duration of a fault, in which an unrenewed lease expires, and a second majority would grant the lease again."""
+RESTORE_SECONDS: Final = 20.0
+"""Time within which restored machines must grant leases, once all machines run."""
+TICKET_SECONDS: Final = 40
+"""Lifetime of a ticket that expires during a test. Its pod must start and join in this time."""
 NIGHT_SECONDS: Final = 12 * 3_600
 """Time after which gossip has forgotten all members."""
 
@@ -53,7 +66,7 @@ class OperationSequence(NamedTuple):
 
 
 def sequence_of(seed: int) -> OperationSequence:
-    """Return five operations. The seeds 0 to 17, and each further 18, have every operation in every layout."""
+    """Return eight operations. The seeds 0 to 17, and each further 18, have every operation in every layout."""
     turn, cell = divmod(seed, len(LAYOUTS))
     rng, half = random.Random(f"{turn // 2} {cell}"), turn % 2
     operations = tuple(rng.sample(OPERATIONS, len(OPERATIONS))[half::2])
@@ -65,8 +78,8 @@ async def run_sequence(directory: Path, sequence: OperationSequence) -> None:
     """Run a sequence on a new cluster. Raise AssertionError with its violations."""
     has_sidecars = "close_links" in sequence.operations
     async with operate(directory, sequence.layout, sequence.seed, has_sidecars=has_sidecars) as operations:
-        await operations.install()
-        if "restore" in sequence.operations:
+        await operations.install(has_failing_disks=any(name in DISK_OPERATIONS for name in sequence.operations))
+        if {"restore", "restore_several"} & {*sequence.operations}:
             for name in operations.names:
                 await operations.copy_disk(name, f"backup-{name}")
         for name in sequence.operations:
@@ -118,8 +131,10 @@ class Operations:
 
     # --- steps ---
 
-    async def install(self) -> None:
+    async def install(self, *, has_failing_disks: bool = False) -> None:
         """Start the expected machines and the clients."""
+        if has_failing_disks:
+            self.cluster.mount_volumes(*self.names)
         await self.start(*self.names)
         self.clients.start_holders()
         await self.expect_recovery()
@@ -143,6 +158,22 @@ class Operations:
     async def copy_disk(self, source: str, target: str) -> None:
         self.clients.outdated_since[target] = self.clients.outdated_since.get(source, self.cluster.now())
         await self.cluster.copy_disk(source, target)
+
+    async def back_up(self, name: str) -> None:
+        """Stop a node, copy its state directory, and start the node again, as the manual says."""
+        await self.stop(name)
+        await self.copy_disk(name, f"backup-{name}")
+        await self.start(name)
+        await self._wait_for_health(TIMEOUT_SECONDS, needs_formed=False)
+
+    async def put_back(self, *names: str, has_votes: bool = True) -> None:
+        """Replace the state directories of stopped nodes by their backups."""
+        for name in names:
+            await self.copy_disk(f"backup-{name}", name)
+            for file in [] if has_votes else list(self.cluster.disk(name).rglob("consensus.sqlite")):
+                file.unlink()
+        if {*names} == {*self.names}:
+            self.clients.forget_restrictions(after=max(self.clients.outdated_since[name] for name in names))
 
     def delete_key(self, name: str) -> None:
         """Delete `cluster/` of a machine and its workers, as the manual asks after a disk was copied."""
@@ -181,14 +212,94 @@ class Operations:
         await wait_until(is_healthy, lambda: f"the cluster is healthy: {problem}", seconds=seconds, pause=0.5)
 
     async def expect_recovery(self) -> None:
-        """Wait for a healthy cluster in which each pod grants leases and refuses intruders. Add a lock and a ban."""
+        """Wait for a healthy cluster whose pods grant leases, refuse intruders and agree in their logs. Add a lock and a ban."""
         await self.wait_until_healthy()
         for name in self.cluster.pods:
+            await self._wait_for_issues(name, VOTING_ISSUES.isdisjoint, "no issue about votes")
             self.clients.outdated_since.pop(name, None)
         await self.clients.expect_leases()
         await self.clients.restrict()
         await self.clients.expect_refusals()
         await self.clients.wait_for_holders()
+        assert_logs_agree({name: await self.cluster.read_votes(name) for name in self.cluster.pods})
+
+    async def expect_issue(self, name: str, kind: str, *words: str) -> None:
+        """Wait until a pod has an issue with all these words. No advice of the pod may remove a machine that runs."""
+        issues = await self._wait_for_issues(
+            name, lambda issues: all(word in issues.get(kind, "") for word in words), f"`{kind}` with {words}"
+        )
+        self.cluster.log(f"{name} reports {issues}")
+        removed = " ".join(re.findall(r"force-leave ([^`]+)`", "\n".join(issues.values()))).split()
+        assert self.cluster.pods.keys().isdisjoint(removed), f"{name} advises to remove a running machine: {issues}"
+
+    async def _wait_for_issues(
+        self, name: str, condition: Callable[[dict[str, str]], bool], what: str
+    ) -> dict[str, str]:
+        issues: dict[str, str] = {}
+
+        async def is_met() -> bool:
+            nonlocal issues
+            return condition(issues := await self.cluster.issues(name))
+
+        await wait_until(is_met, lambda: f"{name} reports {what}: {issues}", REPORT_SECONDS, pause=0.5)
+        return issues
+
+    async def expect_disk_reported(self, name: str) -> None:
+        """Wait until a voter reports that it cannot store votes, and all other pods name that voter and the cause."""
+        kind = "voters" if len(self.cluster.pods) > 2 else "majority"
+        others = (self.expect_issue(other, kind, name, "disk") for other in self.cluster.pods if other != name)
+        await asyncio.gather(self.expect_issue(name, "disk", "vote"), *others)
+
+    async def expect_claims_refused_for_disk(self) -> None:
+        for error in await asyncio.gather(*map(self.clients.claim, self.cluster.pods.values())):
+            assert isinstance(error, RequestRefused), f"a claim has ended with {error!r}"
+            assert (error.reason, "disk" in str(error)) == ("unavailable", True), error
+
+    async def _fail_disk_of_voter(self, fault: DiskFault, name: str | None) -> None:
+        """Keep a fault until all pods report it. Calls and leases go on, and grants do if the cluster has other voters."""
+        await self._remove_spare()
+        is_only_voter = len(self.names) < 3
+        name = name or await (self.cluster.leader() if is_only_voter else self._choose_machine())
+        async with self.clients.expect_undisturbed_cluster():
+            with self.cluster.failing_disks(fault, name):
+                await asyncio.gather(self.expect_disk_reported(name), self.let_clients_act())
+                await (self.expect_claims_refused_for_disk() if is_only_voter else self.clients.expect_leases())
+            await self.clients.expect_leases()
+
+    async def let_tickets_expire(self, *names: str) -> None:
+        """Restart pods with short tickets, and wait until all pods report their expiry."""
+        for name in names:
+            await self.cluster.kill(name)
+            for file in list(self.cluster.disk(name).rglob("credentials")):
+                file.unlink()  # a node would keep the ticket that lasts longer
+        self.cluster.ticket_seconds = dict.fromkeys(names, TICKET_SECONDS)
+        await self.start(*names)
+        await self.let_clients_act(TICKET_SECONDS)
+        for name in self.names:
+            kind = "expired" if name in names and len(names) < len(self.names) else "ticket"
+            await self.expect_issue(name, kind, "expired", "palaver cluster invite", "SIGHUP")
+
+    async def renew_by_reload(self, *names: str) -> None:
+        """Renew one running pod at a time. If all tickets have expired, no client may notice."""
+        async with self.clients.expect_undisturbed_cluster() if len(names) == len(self.names) else nullcontext():
+            for name in names:
+                await self.cluster.renew_ticket(name)
+                await self.let_clients_act()
+
+    async def renew_by_restart(self, *names: str) -> None:
+        """Restart one pod at a time, which the chart then invites. The pod must link with none of the expired ones."""
+        expired = [*names]
+        while expired:
+            await self.stop(name := expired.pop())
+            await self.start(name)
+            if expired:
+                await asyncio.gather(self.expect_issue(name, "ticket", *expired), self.let_clients_act())
+                figures = parse_metrics((await self.cluster.ask(self.cluster.pods[name], "/metrics")).text)
+                valid = (len(self.names) - len(expired)) * self.cluster.layout.workers
+                assert figures["palaver_links_open"] < valid, f"{name} has a link with one of {expired}"
+
+    def _choose_machines(self) -> list[str]:
+        return self._rng.sample(self.names, self._rng.randint(1, len(self.names)))
 
     async def _choose_machine(self) -> str:
         """Return an expected machine, with a preference for the leader."""
@@ -245,10 +356,50 @@ class Operations:
             await self.stop("clone")
 
     async def restore(self) -> None:
-        """Restart a pod with the backup from before the first operation."""
+        """Restart a pod with its last backup."""
         await self._end_before_losing_disk(name := await self._choose_machine())
-        await self.copy_disk(f"backup-{name}", name)
+        await self.put_back(name)
         await self.start(name)
+
+    async def restore_several(self) -> None:
+        """Back up any machines in turn, and restore any machines from their last backups. The others may restart, too."""
+        await self._remove_spare()
+        for name in self._choose_machines():
+            await (self.back_up(name) if self._rng.random() < 0.5 else self.copy_disk(name, f"backup-{name}"))
+            await self.clients.use_leases(self._rng.choice([10, 100]))
+        restored = self._choose_machines()
+        restarted = [name for name in self.names if name not in restored and self._rng.random() < 0.5]
+        await self.stop(*restored, *restarted)
+        await self.put_back(*restored, has_votes=self._rng.random() < 0.8)
+        for name in (*restored, *restarted):
+            await self.start(name)
+        await self.clients.expect_leases(RESTORE_SECONDS)
+
+    async def fill_disk(self, name: str | None = None) -> None:
+        """Fill a disk for a while. Even grants go on, because the votes have reserved space."""
+        async with self.clients.expect_undisturbed_cluster():
+            with self.cluster.failing_disks("full", name or await self._choose_machine()):
+                await self.let_clients_act()
+                await self.clients.expect_leases()
+
+    async def slow_down_disks(self, *names: str) -> None:
+        """Let each sync take a second. The first claim at each pod must succeed."""
+        async with self.clients.expect_undisturbed_cluster():
+            with self.cluster.failing_disks("slow", *(names or self._choose_machines())):
+                await self.let_clients_act()
+                errors = await asyncio.gather(*map(self.clients.claim, self.cluster.pods.values()))
+                assert not any(errors), f"claims have failed: {errors}"
+
+    async def hang_disk(self, name: str | None = None) -> None:
+        await self._fail_disk_of_voter("hanging", name)
+
+    async def make_disk_read_only(self, name: str | None = None) -> None:
+        await self._fail_disk_of_voter("read-only", name)
+
+    async def expire_tickets(self) -> None:
+        await self._remove_spare()
+        await self.let_tickets_expire(*(names := self._choose_machines()))
+        await self._rng.choice([self.renew_by_reload, self.renew_by_restart])(*names)
 
     async def restart_all(self) -> None:
         """End all pods, together or in turn. Start any majority in any order, which must grant leases, and then the rest."""

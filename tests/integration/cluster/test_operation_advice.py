@@ -40,11 +40,6 @@ async def ask_doctor(cluster: StatefulSet, name: str) -> str:
     return " ".join((await run_in_pod(cluster, name, "palaver doctor", may_fail=True)).split())
 
 
-async def issues_of(cluster: StatefulSet, name: str) -> dict[str, str]:
-    report = await cluster.get(cluster.pods[name], "/v1/node")
-    return {issue["kind"]: issue["message"] for issue in report.get("attention", ())}
-
-
 async def wait_for_advice(cluster: StatefulSet, name: str, cure: str) -> str:
     """Wait until a pod's issue about the majority names a cure, which the doctor must repeat. Return the message."""
     kind = "parted" if cluster.layout.partition == "refuse" else "majority"
@@ -52,12 +47,12 @@ async def wait_for_advice(cluster: StatefulSet, name: str, cure: str) -> str:
 
     async def names_cure() -> bool:
         nonlocal issues
-        issues = await issues_of(cluster, name)
+        issues = await cluster.issues(name)
         return cure in issues.get(kind, "")
 
     await wait_until(names_cure, lambda: f"`{kind}` advises to {cure}: {issues}", pause=0.5)
     assert cure in await ask_doctor(cluster, name)
-    return (await issues_of(cluster, name))[kind]
+    return (await cluster.issues(name))[kind]
 
 
 async def run_advised_command(cluster: StatefulSet, name: str) -> None:
@@ -69,9 +64,6 @@ async def expect_cured(operations: Operations) -> None:
     """Check that the cluster works, that no pod reports a lost majority, and that `palaver members` shows the voters."""
     cluster = operations.cluster
     await operations.expect_recovery()
-    for name in cluster.pods:
-        issues = await issues_of(cluster, name)
-        assert not issues.keys() & {"majority", "parted", "joining", "displaced"}, issues
     name, pod = next(iter(cluster.pods.items()))
     table = await run_in_pod(cluster, name, "palaver members")
     view = await cluster.get(pod, "/v1/cluster")
@@ -80,7 +72,7 @@ async def expect_cured(operations: Operations) -> None:
         (voter, "leader" if voter == view["leader"] else "voter") for voter in view["voters"]
     ), table
     assert "missing voters" not in table
-    assert not re.search("no majority|voters cannot be reached", await ask_doctor(cluster, name))
+    assert not re.search("no majority|does not vote", await ask_doctor(cluster, name))
 
 
 @pytest.mark.parametrize("layout", VARIANTS, ids=str)
@@ -201,13 +193,14 @@ async def test_third_machine_that_the_doctor_advises_lets_leases_survive_the_lea
 
 
 @pytest.mark.parametrize("cure", ["start", "replace", "lower"])
-async def test_each_cure_of_the_doctor_for_a_missing_voter_ends_its_warning(tmp_path: Path, cure: str) -> None:
+async def test_each_cure_for_a_missing_voter_ends_its_health_issue(tmp_path: Path, cure: str) -> None:
     async with operate(tmp_path, Layout(3)) as operations:
         cluster, (*remaining, missing) = operations.cluster, operations.names
         await operations.install()
         await operations.stop(missing)
         await operations.clients.expect_leases()
-        advice = "start or replace the missing machines, or lower cluster.expected_machines at all nodes"
+        advice = f"start the missing ones (unreachable: {missing})"
+        await operations.expect_issue(remaining[0], "voters", advice)
         assert advice in await ask_doctor(cluster, remaining[0])
         assert f"missing voters: {missing}" in await run_in_pod(cluster, remaining[0], "palaver members")
         if cure == "lower":

@@ -26,6 +26,7 @@ async def test_a_killed_leader_an_empty_disk_and_closed_links_break_no_promise(t
 
 @needs_nats
 @pytest.mark.release
+@pytest.mark.timeout(1800)
 @pytest.mark.parametrize("seed", range(2 * len(LAYOUTS)))
 async def test_random_operations_break_no_promise(tmp_path: Path, seed: int) -> None:
     await run_sequence(tmp_path, sequence_of(seed))
