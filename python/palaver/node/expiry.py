@@ -25,8 +25,8 @@ TICKET_WARNING_SECONDS: Final = 31 * 86_400
 and the tickets of a cluster often expire on the same day."""
 RENEWAL_ADVICE: Final = "renew it; the node reloads the file automatically"
 TICKET_ADVICE: Final = (
-    "renew the ticket: save the output of `palaver cluster invite --key KEY` as the file `invitation` in the node's state "
-    "directory, and send SIGHUP (`palaver cluster id` prints KEY)"
+    "renew the ticket by saving the output of `palaver cluster invite --key KEY` as the file `invitation` in the node's state "
+    "directory, and sending SIGHUP (`palaver cluster id` prints KEY)"
 )
 
 

@@ -31,6 +31,8 @@ class HealthIssuePolicy(NamedTuple):
     """Minimum duration before an issue is reported, in seconds. Some issues disappear by themselves, as during a restart."""
     log_after_seconds: float = 60.0
     """Duration after which an issue is logged, in seconds. Most are already logged by their cause when they begin."""
+    continues: tuple[str, ...] = ()
+    """Kinds whose start time the issue takes over when it replaces one of them, so that no report pauses in between."""
 
 
 ISSUE_RULES: Final[dict[str, HealthIssuePolicy]] = {
@@ -54,7 +56,9 @@ ISSUE_RULES: Final[dict[str, HealthIssuePolicy]] = {
     "ticket": HealthIssuePolicy(log_after_seconds=0),
     "alone": HealthIssuePolicy(),
     "parted": HealthIssuePolicy(refuses_clients=True),
-    "majority": HealthIssuePolicy(report_after_seconds=2, log_after_seconds=10),
+    "majority": HealthIssuePolicy(
+        report_after_seconds=2, log_after_seconds=10, continues=("voters", "parted", "joining")
+    ),
     "voters": HealthIssuePolicy(report_after_seconds=15),
     "name": HealthIssuePolicy(report_after_seconds=30),
     "app": HealthIssuePolicy(log_after_seconds=10),
@@ -95,6 +99,11 @@ class HealthIssue(Struct, frozen=True):
 IssueKey = tuple[str, str]
 
 
+def _start_of(key: IssueKey, starts: dict[IssueKey, float], now: float) -> float:
+    keys = key, *((kind, key[1]) for kind in ISSUE_RULES[key[0]].continues)
+    return next((starts[earlier] for earlier in keys if earlier in starts), now)
+
+
 class HealthReport:
     """Health issues of a node with their start times. Both `current_issues` and `log_issues` check for new issues."""
 
@@ -120,7 +129,7 @@ class HealthReport:
         """Return the current issues with their start times as Unix time, in seconds."""
         now, before = self.wall_clock(), self._since
         issues = {(issue.kind, issue.subject): issue for issue in self._find_issues()}
-        self._since = {key: before.get(key, now) for key in issues}
+        self._since = {key: _start_of(key, before, now) for key in issues}
         return [
             (issue, self._since[key])
             for key, issue in issues.items()

@@ -72,7 +72,7 @@ async def expect_cured(operations: Operations) -> None:
         (voter, "leader" if voter == view["leader"] else "voter") for voter in view["voters"]
     ), table
     assert "missing voters" not in table
-    assert not re.search("no majority|does not vote", await ask_doctor(cluster, name))
+    assert not re.search("no majority|not vote", await ask_doctor(cluster, name))
 
 
 @pytest.mark.parametrize("layout", VARIANTS, ids=str)
@@ -199,7 +199,7 @@ async def test_each_cure_for_a_missing_voter_ends_its_health_issue(tmp_path: Pat
         await operations.install()
         await operations.stop(missing)
         await operations.clients.expect_leases()
-        advice = f"start the missing ones (unreachable: {missing})"
+        advice = f"start the missing ones (unreachable: {missing}); replace a machine that is gone, or lower cluster.expected"
         await operations.expect_issue(remaining[0], "voters", advice)
         assert advice in await ask_doctor(cluster, remaining[0])
         assert f"missing voters: {missing}" in await run_in_pod(cluster, remaining[0], "palaver members")

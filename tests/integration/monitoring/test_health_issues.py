@@ -47,7 +47,7 @@ from palaver.media import engine_choice
 from palaver.net.acceptor import RESERVED_DESCRIPTORS
 from palaver.node import SignalingNode
 from palaver.node.expiry import TICKET_WARNING_SECONDS, WARNING_SECONDS
-from palaver.node.health import ISSUE_RULES
+from palaver.node.health import ISSUE_RULES, HealthIssue, HealthReport
 from palaver.settings import ClusterSettings, Source, load
 
 pytestmark = pytest.mark.uvloop
@@ -547,6 +547,14 @@ def test_each_kind_of_health_issue_has_an_alert() -> None:
     assert {*not_ready.split("|"), "draining"} == {kind for kind in ISSUE_RULES if ISSUE_RULES[kind].refuses_clients}
     thresholds = [int(days) * 86_400 for days in re.findall(r"< (\d+) \* 86400", RULES.read_text())]
     assert thresholds == [WARNING_SECONDS, TICKET_WARNING_SECONDS]
+
+
+def test_reports_do_not_pause_when_a_lost_vote_becomes_a_lost_majority() -> None:
+    kind, now = "voters", 0.0
+    report = HealthReport(lambda: [HealthIssue(kind, kind, "")], lambda: now)
+    assert report.summary() is None
+    kind, now = "majority", 20.0
+    assert report.summary() == "majority"
 
 
 async def test_healthy_node_reports_no_issues(tmp_path: Path) -> None:
