@@ -74,7 +74,7 @@ def _check_credentials(target: CheckTarget) -> Iterator[Finding]:
             )
         return
     try:
-        keeper = NodeCredentialManager(cluster, directory)
+        keeper = NodeCredentialManager(cluster, directory, renews=False)
     except SettingsError as error:
         yield Finding(str(error))
         return
@@ -112,7 +112,8 @@ def check_ticket(end: float | None, now: float) -> Iterator[Finding]:
     """Report a ticket that has expired or expires soon. `end` is the expiry as Unix time, or None without a ticket."""
     if end is None:
         return
-    subject, advice = "the ticket of this node for its cluster", "renew it with `palaver cluster invite`"
+    subject = "the ticket of this node for its cluster"
+    advice = "renew it with `palaver cluster invite --key KEY` (`palaver cluster id` prints KEY)"
     if end < now:
         yield Finding(f"{subject} has expired: {advice}")
     elif end - now < TICKET_WARNING_SECONDS:

@@ -23,6 +23,7 @@ from palaver.gossip.seed_filter import other_nodes
 from palaver.node.ticket_health import CLOCK_CONFLICT
 from palaver.rooms.event_ids import SLOTS
 from palaver.settings import ClusterSettings
+from palaver.sharing.voters import voters_among
 from palaver.tasks import run_in_daemon_thread
 
 LINK_SECONDS: Final = 1.0
@@ -46,6 +47,12 @@ async def check_majority(target: CheckTarget) -> list[Finding]:
         message = (
             f"{len(missing)} of {len(voters)} voters do not vote ({', '.join(missing)}), and without a majority the "
             f"cluster {effect}: run this command again in 20 s for the cause, or now on those machines"
+        )
+        return [warning(message)]
+    if len(voters) < voters_among(expected := target.settings.cluster.expected_machines):
+        message = (
+            f"only {len(voters)} of {expected} expected machines vote, so the cluster survives fewer failures: add machines, or "
+            "lower cluster.expected_machines at all nodes"
         )
         return [warning(message)]
     if len(voters) == 1 and view["members"] - len(view["unreachable"]) > target.settings.gateway.workers:
@@ -237,7 +244,7 @@ def check_reachability(
         advice = "these nodes run or are replaced, and that the firewall allows cluster.port, UDP and TCP"
         if nats:
             advice = f"{nats} runs, and that all nodes run and reach it"
-        nodes = ", ".join(sorted(names.get(node, node) for node in missed))
+        nodes = ", ".join(sorted(names.get(node, node) for node in (*missed, *reachability.get("dead", ()))))
         yield Finding(f"{'; '.join(reachability['findings'])}: see that {advice}{f' ({nodes})' if nodes else ''}")
 
 

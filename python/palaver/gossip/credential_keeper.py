@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from palaver.core import KeyManager
 from palaver.errors import SettingsError
 from palaver.gossip.identity import Credentials, IdentityStore
-from palaver.gossip.invitation import Invitation, invite_by_secret, read_invitation
+from palaver.gossip.invitation import Invitation, MissingInvitation, invite_by_secret, read_invitation
 from palaver.gossip.notice import AuthorityKeysUpdate, NoticeError, read_notice
 from palaver.settings.groups import ClusterSettings
 from palaver.storage.disk_access import DiskAccess, DiskTimeoutError
@@ -25,6 +25,9 @@ from palaver.storage.disk_threads import DiskThreads
 _log = logging.getLogger(__name__)
 T = TypeVar("T")
 
+RENEWAL_FILE: Final = "invitation"
+"""Name of the file in the state directory from which a start or a reload takes a newer ticket. The variables of a container
+and the credentials of a systemd service cannot change while the node runs."""
 MAX_PENDING_NOTICES: Final = 1_024
 """Maximum number of authority messages that are buffered because their signing key is not known yet. Enough for the ticket
 renewals of a large cluster, and below 1 MiB."""
@@ -39,8 +42,11 @@ class NodeCredentialManager:
     node calls them through `run_on_thread`.
     """
 
-    def __init__(self, settings: ClusterSettings, directory: Path | None) -> None:
-        """Read the credentials of this node. Raises SettingsError if they are missing, expired or invalid."""
+    def __init__(self, settings: ClusterSettings, directory: Path | None, *, renews: bool = True) -> None:
+        """Read the credentials of this node. Raises SettingsError if they are missing, expired or invalid.
+
+        With `renews`, first store a newer ticket from RENEWAL_FILE.
+        """
         self._settings = settings
         self._pending_notices: deque[bytes] = deque(maxlen=MAX_PENDING_NOTICES)
         self._thread = DiskThreads(directory or "")
@@ -56,11 +62,21 @@ class NodeCredentialManager:
                 "cluster.admission by authorities requires an invitation for the first start (cluster.invitation): "
                 f"run `palaver cluster invite --key {self.keys.public_key.hex()}` on the machine of the authority"
             )
+        if renews and self.credentials is not None and directory is not None:
+            self._renew_from(directory.parent / RENEWAL_FILE)
         if self.credentials is not None and self.credentials.not_after < time.time():
             raise SettingsError(
                 "the ticket of this node has expired: start the node with a new invitation from `palaver cluster "
-                f"invite --key {self.keys.public_key.hex()}`"
+                f"invite --key {self.keys.public_key.hex()}`, saved as the file `{RENEWAL_FILE}` in its state directory"
             )
+
+    def _renew_from(self, file: Path) -> None:
+        try:
+            self.renew(read_invitation(f"file:{file}"))
+        except MissingInvitation:
+            pass
+        except SettingsError as error:
+            _log.warning("the ticket of this node is not renewed from %s: %s", file, error)
 
     def _load_identity(self, token: str) -> tuple[KeyManager, Credentials | None]:
         """Return the node's key pair and credentials, from the state directory and the invitation `token`, which may be empty."""
@@ -199,7 +215,8 @@ class NodeCredentialManager:
             )
         if invitation.cluster != stored.cluster or stored.has_authority_of(invitation) is False:
             raise SettingsError(
-                "the invitation has other authority keys, and takes effect as cluster.invitation at a restart"
+                "the invitation has other authority keys, so check --authority; as cluster.invitation, it would take effect at a "
+                "restart, and separate this node from members that do not trust those keys"
             )
         if (invitation.serial, invitation.not_after) <= (stored.serial, stored.not_after):
             return ""

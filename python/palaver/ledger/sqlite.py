@@ -83,8 +83,8 @@ class SqliteDatabase:
                 yield
         except (OSError, sqlite3.OperationalError) as error:
             raise StartError(
-                f"bans and revocations cannot be stored in {self.path}: {explain_file_error(self.path, error)}; set "
-                "node.state_dir to a writable directory"
+                f"bans and revocations cannot be stored in {self.path}: {explain_file_error(self.path, error)}; free or "
+                "repair that disk, or set node.state_dir to a writable directory, and move the existing files there"
             ) from error
         except (sqlite3.Error, msgspec.DecodeError, UnicodeDecodeError) as error:
             raise self.damage_error(str(error)) from error  # the file is damaged, not the disk

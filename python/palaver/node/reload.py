@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, Protocol
 
 from palaver.errors import PalaverError, SettingsError
+from palaver.gossip.credential_keeper import RENEWAL_FILE
 from palaver.gossip.identity import check_invitation
 from palaver.gossip.invitation import MissingInvitation, read_invitation
 from palaver.observe.logs import configure as configure_logs
@@ -43,9 +44,6 @@ ReloadContext = Callable[[], AbstractContextManager[object]]
 CHECK_SECONDS: Final = 20.0
 """Interval at which settings, secrets and certificates are checked for changes, in seconds. A check takes 0.5 ms, or 20 ms
 after a change."""
-RENEWAL_FILE: Final = "invitation"
-"""Name of a file in the state directory from which a reload takes a renewed invitation. The variables of a container and the
-credentials of a systemd service cannot change while the node runs."""
 
 
 class ReloadableParts(Protocol):

@@ -161,10 +161,10 @@ def can_lock(directory: Path) -> bool:
 
 def explain_unusable(directory: Path, error: Exception) -> str:
     """Return the error message for a directory that is not writable."""
-    return (
-        f"{directory}: the state directory cannot be used: {explain_file_error(directory, error)}; set node.state_dir to a "
-        "writable directory, or use --state-dir"
-    )
+    advice = "set node.state_dir to a writable directory, or use --state-dir"
+    if os.path.exists(directory / "cluster"):
+        advice = f"free or repair that disk; or copy the directory, which has the node's key, and {advice}"
+    return f"{directory}: the state directory cannot be used: {explain_file_error(directory, error)}; {advice}"
 
 
 def _describe_own_process() -> str:

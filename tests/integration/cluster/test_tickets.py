@@ -317,6 +317,18 @@ def test_new_node_joins_an_expired_cluster_only_after_its_renewal(site: Site) ->
 
 
 @release
+@pytest.mark.parametrize("site", ["tcp", "tcp-workers"], indirect=True)
+def test_stopped_node_with_an_expired_ticket_starts_with_the_invitation_in_its_state_directory(site: Site) -> None:
+    site.install(c=SHORT)
+    poll_until(lambda: "expired" in site.issues("c").get("certificate", ""), seconds=4 * SHORT)
+    site.nodes["c"].running.stop()
+    site.token_file("c").unlink()
+    site.invite_again("c", site.state("c") / "invitation")
+    site.start("c")
+    assert "certificate" not in site.issues("c")
+
+
+@release
 @pytest.mark.parametrize("site", ["tcp"], indirect=True)
 def test_node_that_gossip_refuses_for_its_clock_is_reported_at_both_sides(site: Site, tmp_path: Path) -> None:
     site.install(a=YEAR, b=YEAR, c=YEAR)
