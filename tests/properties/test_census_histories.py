@@ -63,6 +63,7 @@ class History(Cluster):
         names, regions = "abcde"[: rng.randint(3, 5)], rng.choice([["eu"], ["eu", "us"], ["eu", "us", "asia"]])
         locations = {name: (rng.choice(regions), "") for name in names}
         super().__init__(*names, seed=seed, locations=locations, settings=rng.choice(SETTINGS))
+        self.use_system_clocks()
         self.skews = {name: rng.uniform(0, 100) for name in names}
         self.has_routing = has_routing
         self.is_routed = lambda connection: has_routing and (seed + connection.id) % 3 > 0

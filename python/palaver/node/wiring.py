@@ -143,9 +143,10 @@ class ClusterRoomDirectory(SingleNodeRoomDirectory):
         self._forwarding = forwarding
 
     def owner(self, room: str) -> tuple[str, int]:
-        if (router := self._forwarding.router) is not None:
-            router.rooms.opened(room)
-        return super().owner(room)
+        if (router := self._forwarding.router) is None:
+            return super().owner(room)
+        router.rooms.opened(room)
+        return self._node, int(router.ownership.sessions.wall() * 1e6)
 
     def is_here(self, room: str) -> bool:
         return self._forwarding.owns(room)

@@ -13,6 +13,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from palaver.protocol.errors import ExceededLimit, ProtocolError
+from palaver.records.cluster_clock import MAX_CLOCK_SKEW_SECONDS, ClockStep
 from palaver.records.record_index import digest_of
 from palaver.records.record_kinds import KINDS, LIFTED_BAN_KIND
 from palaver.records.replicated_store import ReplicatedStore
@@ -185,6 +186,8 @@ class BanStore(ReplicatedStore[BanRecord]):
         """Expiry time and id of each record that expires, including lifted bans."""
         self._oldest_lifted: SortedKeys[tuple[float, str]] = SortedKeys()
         """Time of the lifting and id of each lifted ban, oldest first."""
+        self._dated_here: set[str] = set()
+        """Ids of the expiring bans that this process has made since the last step of its time."""
         self._apply(chain(ledger.load(), self._load_lifted()), is_stored=True)
 
     def __len__(self) -> int:
@@ -219,6 +222,7 @@ class BanStore(ReplicatedStore[BanRecord]):
         self._check_limits([record for record in to_write if record.id not in self._active])
         if to_write:
             yield from self._commit(to_write, "the ban or revocation cannot be stored")
+            self._dated_here.update(record.id for record in to_write if record.until is not None)
         return [in_force[record.subject] for record in requested]
 
     def lift(self, id: str, now: float = 0.0) -> Change[None]:
@@ -263,6 +267,19 @@ class BanStore(ReplicatedStore[BanRecord]):
         """
         wanted = (record for record in records if not record.has_expired(now) and not self._is_evicted(record))
         return self._merged_in_force(self._merge(wanted, write_by))
+
+    def follow_clock(self, step: ClockStep, now: float) -> None:
+        """Keep the durations of the bans that were received or made by a time that has turned out to be wrong."""
+
+        def is_wrong(ban: BanRecord) -> bool:
+            was_converted = abs(ban.ahead + step.seconds) <= MAX_CLOCK_SKEW_SECONDS / 2
+            is_from_future = step.seconds < 0 and ban.made_at + ban.ahead > now + MAX_CLOCK_SKEW_SECONDS
+            return was_converted or is_from_future or (ban.id in self._dated_here and not ban.ahead)
+
+        if step.is_correction:
+            self._apply([ban.shift_clock(step.seconds) for ban in self.records() if ban.until and is_wrong(ban)])
+            self._start_writing()
+        self._dated_here.clear()
 
     def _is_evicted(self, record: BanRecord) -> bool:
         """Return whether a record is an unknown tombstone that is older than all those of a full table."""
@@ -338,6 +355,7 @@ class BanStore(ReplicatedStore[BanRecord]):
         removed = list(filter(None, map(self.get, ids)))
         for record in removed:
             self._unindex(record)
+            self._dated_here.discard(record.id)
             self._cancel_write(hash(record.id))
         return removed
 

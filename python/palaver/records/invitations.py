@@ -122,6 +122,8 @@ class Invitations:
         wall: Callable[[], float],
         entropy: Callable[[int], bytes],
         settings: LiveSettings | None = None,
+        *,
+        check_lifetime: Callable[[float], None] = lambda seconds: None,
     ) -> None:
         """Create the invitation service, which stores its invitations in `store`.
 
@@ -133,6 +135,7 @@ class Invitations:
         self._guests_suffix = f".{_letters_of(node.encode(), NODE_LETTERS)}{GUESTS_SUFFIX}"
         self._wall = wall
         self._entropy = entropy
+        self._check_lifetime = check_lifetime
         self._settings = settings
 
     # --- interface for moderators ---
@@ -146,7 +149,7 @@ class Invitations:
         """Create an invitation. `by` is the creator, and `rank` the rank of the creator's role.
 
         Raise ProtocolError with `forbidden` if the invited role ranks above `rank` or the room is reserved, `limit` if the
-        room or the store has too many invitations, or `unavailable` if the invitation cannot be written to disk.
+        room or the store has too many invitations, or `unavailable` if the disk fails or the clock is too far behind.
         """
         check_not_reserved(room)
         if RANK[request.role] > rank:
@@ -158,6 +161,8 @@ class Invitations:
                 f"a room can have at most {MAX_PER_ROOM} invitations: revoke some first",
                 limit=ExceededLimit("invitations", MAX_PER_ROOM),
             )
+        if request.ttl_s is not None:
+            self._check_lifetime(request.ttl_s)
         now = self._wall()
         code = id + _to_letters(self._entropy(CODE_LETTERS - ID_LETTERS))
         record = InvitationRecord(room, code, by, now, request.role, request.uses, request.knock, request.name)

@@ -143,6 +143,10 @@ class EntryIndex:
         """Return the key hashes of the entries whose lifetime is over."""
         return [key_hash for key_hash, purge_at in self._select("key_hash", "purge_at") if purge_at <= now]
 
+    def find_ended_after(self, now: float) -> list[int]:
+        """Return the key hashes of the entries that have ended at a time that has not come yet."""
+        return [key_hash for key_hash, ended_at in self._select("key_hash", "ended_at") if now < ended_at < math.inf]
+
     def find_excess(self, limit: int) -> list[int]:
         """Return the key hashes of the oldest ended entries beyond `limit`. All nodes choose the same entries."""
         self.oldest_kept = -math.inf, 0

@@ -16,6 +16,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from palaver.protocol.errors import ExceededLimit, ProtocolError
+from palaver.records.cluster_clock import MAX_CLOCK_SKEW_SECONDS
 from palaver.records.record_index import EntryIndex, EntrySummary, RecordDigests, digest_of
 from palaver.records.record_kinds import kind_named
 from palaver.records.write_queue import Change, Write, WriteQueue
@@ -31,6 +32,10 @@ MAX_BATCH: Final = 4000
 would write more slowly than it fetches, and the backlog would take memory."""
 MAX_EXCESS_ENTRIES: Final = 1000
 """Number of ended entries above the limit of their kind, or of outdated rows on disk, that triggers an immediate sweep."""
+ERA: Final = 1 << 44
+"""Number of versions in one era: the milliseconds until the year 2527."""
+MAX_ERA: Final = 511
+"""Last era whose versions are exact as floats. Greater versions, such as those of locks, only count up."""
 
 Key = tuple[str, str]
 """Key of a stored entry: its kind and its id."""
@@ -224,7 +229,7 @@ class VersionedEntry(Struct, frozen=True, omit_defaults=True):
     """Name of a row of `record_kinds.KINDS`. Nodes of other releases may replicate further kinds."""
     id: str
     version: int
-    """Number that increases with each change: milliseconds since the Unix epoch, or the previous version plus one."""
+    """Number that increases with each change: an era and milliseconds since the Unix epoch, or the previous version plus one."""
     until: float | None = None
     """Expiry time; None: never."""
     gone: bool = False
@@ -252,7 +257,8 @@ class VersionedEntry(Struct, frozen=True, omit_defaults=True):
     @property
     def ended_at(self) -> float:
         """Time of the expiry, or of an earlier deletion. A kind with greater versions than milliseconds must set `until`."""
-        return min(self.end, self.version / 1000) if self.gone else self.end
+        milliseconds = self.version % ERA if self.version // ERA <= MAX_ERA else self.version
+        return min(self.end, milliseconds / 1000) if self.gone else self.end
 
     def is_active(self, now: float) -> bool:
         return not self.gone and now < self.end
@@ -312,6 +318,7 @@ class ReplicatedEntryStore(ReplicatedStore[VersionedEntry]):
         self._ends: SortedKeys[tuple[float, int]] = SortedKeys()
         """Expiry times and key hashes of active entries."""
         self._indexes: defaultdict[str, EntryIndex] = defaultdict(EntryIndex)
+        self._expired_at = wall()
         self._last_row = 0
         self._committing_rows: list[StoredEntry] = []
         """Rows that were read before their local change had ended."""
@@ -401,7 +408,8 @@ class ReplicatedEntryStore(ReplicatedStore[VersionedEntry]):
 
     def _next_version(self, entry: VersionedEntry) -> VersionedEntry:
         known = self.get(*entry.key)
-        version = max(entry.version or round(self._wall() * 1000), known.version + 1 if known is not None else 0)
+        lowest = 0 if known is None else known.version + 1
+        version = max(entry.version or _version_at(self._wall(), lowest), lowest)
         reach = max(entry.end, known.reach) if known is not None else entry.end
         return replace(entry, version=version, reach=reach)
 
@@ -566,7 +574,17 @@ class ReplicatedEntryStore(ReplicatedStore[VersionedEntry]):
             self._ends.remove((entry.end, key_hash))
         return summary
 
+    def _restore_unexpired(self, now: float) -> None:
+        """Make the entries active again that had expired only because the clock was ahead."""
+        for kind, index in self._indexes.items():
+            for key_hash in index.find_ended_after(now):
+                if (entry := self._load(kind, key_hash)) is not None:
+                    self._add(entry, key_hash, self._remove(kind, key_hash).row)
+
     def _expire(self, now: float) -> None:
+        if now < self._expired_at - MAX_CLOCK_SKEW_SECONDS:
+            self._restore_unexpired(now)
+        self._expired_at = now
         for _, key_hash in list(takewhile(lambda end: end[0] <= now, self._ends)):
             entry = self._records[key_hash]
             self._add(entry, key_hash, self._remove(entry.kind, key_hash).row)
@@ -607,6 +625,16 @@ class ReplicatedEntryStore(ReplicatedStore[VersionedEntry]):
         yield partial(disk.erase, rows)
         del self._outdated_rows[: len(rows)]
         self._outdated_at_sweep = 0
+
+
+def _version_at(now: float, lowest: int) -> int:
+    """Return the version for the time `now` in the era of `lowest`, or in the next era if `lowest` is dated in the future.
+
+    Counting up from a future date would let the node with more writes win until that date, instead of the later write.
+    """
+    era, milliseconds = divmod(lowest, ERA)
+    is_from_future = milliseconds / 1000 > now + MAX_CLOCK_SKEW_SECONDS
+    return min(era + is_from_future, MAX_ERA) * ERA + round(now * 1000)
 
 
 def _purge_time(entry: VersionedEntry) -> float:

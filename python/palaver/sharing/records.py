@@ -11,16 +11,17 @@ machines. Every other worker writes a record only if it is still missing in the 
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from typing import Final, Generic
 
 import msgspec
 
 from palaver.links.port import Links, NodeIncarnation
 from palaver.records.bans import BanRecord
+from palaver.records.cluster_clock import MAX_CLOCK_SKEW_SECONDS
 from palaver.records.replicated_store import R, ReplicatedEntryStore, ReplicatedStore, VersionedEntry
 from palaver.sharing import wire
-from palaver.signaling.administration import ModerationService
+from palaver.signaling.plane import SignalingPlane
 
 log = logging.getLogger(__name__)
 
@@ -100,14 +101,18 @@ class RecordSync(Generic[R]):
             return
         self._next_sums_at = self._clock() + SYNC_SECONDS
         if self._clock() >= self._next_retry_at:
-            self._next_retry_at = self._clock() + RETRY_SECONDS
-            self._differences.clear()
+            self.retry_declined()
         self._sweep()
         if self._members:
             member = next(iter(self._members))
             del self._members[member]
             self._members[member] = None
             self._send_sums(member)
+
+    def retry_declined(self) -> None:
+        """Let the next comparisons request the records that this node has declined or purged."""
+        self._next_retry_at = self._clock() + RETRY_SECONDS
+        self._differences.clear()
 
     def _write_deadline(self, sender: NodeIncarnation) -> float:
         siblings = filter(self._is_sibling, self._members)
@@ -194,32 +199,68 @@ def _pieces(records: Iterable[R]) -> Iterator[list[bytes]]:
     yield piece
 
 
-MAX_CLOCK_SKEW_SECONDS: Final = 10.0
-"""Clock difference between two nodes above which a warning is logged, in seconds. With NTP, clocks differ by milliseconds."""
+MAX_CLOCK_LAG_SECONDS: Final = 8 * 3600.0
+"""Maximum time by which a member's clock extends the record of a lock, in seconds. Gossip refuses greater differences."""
 
 
 class BanReplication(RecordSync[BanRecord]):
-    """Replication of bans and revocations between this node and all others. Also detects clock skew between nodes."""
+    """Replication of bans and revocations between this node and all others. Also compares the clocks of nodes.
+
+    `machines()` returns the machine of each node, by node id.
+    """
 
     def __init__(
-        self, links: Links, administration: ModerationService, clock: Callable[[], float], is_sibling: IsSibling
+        self,
+        links: Links,
+        plane: SignalingPlane,
+        clock: Callable[[], float],
+        is_sibling: IsSibling,
+        machines: Callable[[], Mapping[str, str]],
     ) -> None:
-        self._administration, bans = administration, administration.ban_store
+        administration = self._administration = plane.administration
+        bans, self._cluster_clock, self._machines = administration.ban_store, plane.cluster_clock, machines
+        self.on_clock_step: Callable[[], None] = lambda: None
+        self._announced_jumps = 0
+        self._clock_bases: dict[NodeIncarnation, float] = {}
+        """System time of each member on another machine minus this node's monotonic time, in seconds."""
         self.clock_skews: dict[NodeIncarnation, float] = {}
         """Offsets of members' clocks from this node's clock, in seconds, if greater than MAX_CLOCK_SKEW_SECONDS."""
         self._unconfirmed_skews: set[NodeIncarnation] = set()
         """Members whose clock seemed wrong in one message only. A stall of this node may have delayed that message."""
-        self._sums_message = lambda sums: wire.BanChecksums(sums, administration.wall())
+        self._sums_message = lambda sums: wire.BanChecksums(sums, self._system_time())
         self._request_message = wire.BanRecordsRequest
         self._records_message = lambda records, is_last: wire.BanRecords(administration.wall(), records, is_last)
         self._sweep, self._catch_up = lambda: bans.sweep(administration.wall()), administration.catch_up
         super().__init__(links, bans, clock, is_sibling)
 
+    @property
+    def clock_lag(self) -> float:
+        """Time by which the furthest clock of a member is ahead of this node's time, in seconds. 0.0 for small differences."""
+        own = self._administration.wall() - self._clock()
+        lag = max((self._clock_bases.get(member, own) - own for member in self.clock_skews), default=0.0)
+        return min(lag, MAX_CLOCK_LAG_SECONDS) if lag > MAX_CLOCK_SKEW_SECONDS else 0.0
+
+    def tick(self) -> None:
+        """Tell all members at once when the system clock has jumped, because their clocks may have made the same jump."""
+        self._cluster_clock.now()
+        if self._announced_jumps != self._cluster_clock.jumps:
+            self._announced_jumps = self._cluster_clock.jumps
+            self._choose_time()
+            for member in self._members:
+                self._send_sums(member)
+        super().tick()
+
     def unlinked(self, member: NodeIncarnation) -> None:
         super().unlinked(member)
+        self._clock_bases.pop(member, None)
+        if not self._clock_bases:  # with each lost link, ever fewer clocks would make a majority
+            self._choose_time()
         self._forget_skew(member)
 
     def handle_sums(self, member: NodeIncarnation, message: wire.BanChecksums) -> None:
+        if message.now is not None and not self._is_sibling(member):
+            self._clock_bases[member] = message.now - self._clock()
+        self._choose_time()
         self._compare_clocks(member, message.now)
         self.compare_sums(member, message)
 
@@ -228,9 +269,21 @@ class BanReplication(RecordSync[BanRecord]):
         self._administration.apply_replicated(records, message.now, self._write_deadline(member))
         self._on_records(member, is_last=message.is_last)
 
+    def _system_time(self) -> float:
+        return self._administration.wall() + self._cluster_clock.error
+
+    def _choose_time(self) -> None:
+        machines = self._machines()
+        bases = {machines.get(member.node, member.node): base for member, base in self._clock_bases.items()}
+        if (step := self._cluster_clock.compare(bases.values())) is None:
+            return
+        self._administration.ban_store.follow_clock(step, self._administration.wall())
+        self.retry_declined()
+        self.on_clock_step()
+
     def _compare_clocks(self, member: NodeIncarnation, now: float | None) -> None:
         """Record and log a member's clock skew, which matters because each node checks the expiry of tokens by its own clock."""
-        ahead = 0.0 if now is None else now - self._administration.wall()
+        ahead = 0.0 if now is None else now - self._system_time()
         if abs(ahead) <= MAX_CLOCK_SKEW_SECONDS:
             self._forget_skew(member)
         elif member not in self._unconfirmed_skews:

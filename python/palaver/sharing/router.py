@@ -203,8 +203,9 @@ class RoomRouter:
             is_routed=is_routed,
         )
         self.owner_requests = OwnerRequestForwarder(self.ownership, answer, plane.room_queries.answer)
-        self.bans = BanReplication(links, plane.administration, clock, is_sibling)
+        self.bans = BanReplication(links, plane, clock, is_sibling, lambda: self.rooms.media.placement.machines)
         self.room_setup = RoomSetupReplication(links, plane.register, clock, is_sibling)
+        self.bans.on_clock_step = self.room_setup.retry_declined
         self.planned_stop = PlannedStop(plane, self.roster, self.room_setup, is_sibling)
         self.hosted_media = hosted_media
         hosted_media.begin(links, plane)
@@ -665,7 +666,7 @@ class DeferredRoomRouter:
 
     @property
     def clock_lag(self) -> float:
-        return max([0.0, *(() if self.router is None else self.router.bans.clock_skews.values())])
+        return 0.0 if self.router is None else self.router.bans.clock_lag
 
     def place_media(self, client: object, candidates: Collection[str], used: Mapping[str, int]) -> str:
         assert self.router is not None, "rooms are only opened after `start`"

@@ -11,6 +11,7 @@ from palaver.auth.keys import load_keys
 from palaver.auth.tokens import TokenVerifier
 from palaver.observe.connection_outcomes import ConnectionOutcomes
 from palaver.records.bans import BanStorage, BanStore
+from palaver.records.cluster_clock import ClusterClock
 from palaver.records.invitations import Invitations
 from palaver.records.replicated_store import ReplicatedEntryStore
 from palaver.records.rule_store import RuleStore
@@ -115,7 +116,9 @@ class SignalingPlane:
         """Whether this node has been behind for so long that clients may not get through to resume."""
         self._recovered_at = self._kept_up_at = clock()
         """Latest times at which no takeover waited, and at which no work at all waited."""
-        self.wall = wall
+        self.cluster_clock = ClusterClock(wall, clock)
+        system_time = wall  # other machines must not decide whether a token is valid
+        wall = self.wall = system_time if forwarding is None else self.cluster_clock.now
         self.spawn = spawn
         self.within = within
         live = self._settings = LiveSettings(settings)
@@ -135,7 +138,7 @@ class SignalingPlane:
         )
         place = None if forwarding is None else forwarding.place_media
         self.streams = StreamRouter(self.sessions, media, live, wall, place, expects_media=expects_media)
-        self.verifier = TokenVerifier(settings.auth, wall)
+        self.verifier = TokenVerifier(settings.auth, system_time)
         publishing = ProducerManager(self.sessions, self.streams, live)
         negotiation = self._negotiation = MediaNegotiator(self.streams, live, within)
         server = self.server = {"node": node, "region": settings.node.region, "version": version}
@@ -145,7 +148,9 @@ class SignalingPlane:
         self.register = ReplicatedEntryStore(getattr(ledger, "entries", None), live, wall, self.writes)
         self.ends = SessionEnds(self.register, wall)
         self.sessions.record_end, self.sessions.record_closed = self.ends.record, self.ends.record_closed
-        self.invitations = Invitations(self.register, node, wall, entropy, live)
+        self.invitations = Invitations(
+            self.register, node, wall, entropy, live, check_lifetime=self.cluster_clock.check_lifetime
+        )
         self.administration = ModerationService(self.sessions, self.rulings, wall, self.invitations)
         self.rule_store = RuleStore(self.register, self.sessions, forwarding, wall)
         self.prepared: PreparedRooms = PreparedRooms(
@@ -166,6 +171,7 @@ class SignalingPlane:
             server=server,
             clock=clock,
             wall=wall,
+            system_time=system_time,
             spawn=spawn,
             is_here=self.room_queries.is_here,
             invitations=self.invitations,

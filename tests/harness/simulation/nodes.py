@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import math
 import random
 from collections.abc import Callable, Collection, Coroutine, Mapping
 from functools import partial
@@ -91,6 +92,8 @@ class Node:
                 lambda: self.runs and self.forwarding.may_read(),
             ),
         )
+        if stage.uses_system_clocks:
+            self.plane.cluster_clock.tolerance = math.inf
         siblings = {*map(_id, stage.workers_with(name))}
         self.router = RoomRouter(
             plane=self.plane,
@@ -322,6 +325,7 @@ class Cluster(Stage):
     """`NodeStatus.app` of each node's next process, by name."""
     app_rules: Mapping[str, str] = {}
     """`cluster.app` of each node's next process, by name."""
+    uses_system_clocks = False
     handed_over = 0
     """Number of clients handed to another worker."""
     is_routed: Callable[[Connection], bool] = staticmethod(lambda connection: False)
@@ -412,6 +416,12 @@ class Cluster(Stage):
         for name in names:
             self.kill(name, with_machines)
         return names
+
+    def use_system_clocks(self) -> None:
+        """Let `skews` reach records and rooms, as at nodes of 0.7 and at nodes that cannot tell which clock is right."""
+        self.uses_system_clocks = True
+        for node in self.nodes.values():
+            node.plane.cluster_clock.tolerance = math.inf
 
     def set_limits(self, name: str, **limits: int) -> None:
         """Change `[limits]` of one node's process."""

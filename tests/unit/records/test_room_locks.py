@@ -270,6 +270,7 @@ def test_room_that_has_lost_a_participant_with_a_machine_stays_locked_until_soon
 def test_unlock_is_not_undone_by_a_node_that_reopens_the_room_from_its_old_record(skew: float) -> None:
     cluster = LockedRoom("abc")
     cluster.kill(stale := cluster.rest[0])
+    cluster.use_system_clocks()
     cluster.skews[cluster.first] = skew
     cluster.mona.call("unlockRoom")
     cluster.advance(1)
@@ -320,6 +321,7 @@ def test_takeover_from_an_outdated_replica_keeps_the_newer_lock() -> None:
 def test_lock_does_not_expire_at_a_node_whose_clock_is_ahead() -> None:
     cluster = LockedRoom("abc")
     ahead = cluster.rest[0]
+    cluster.use_system_clocks()
     cluster.skews[ahead] = 3 * OUTAGE_SECONDS
     cluster.advance(CHECK_SECONDS + 30)
     assert cluster.nodes[ahead].plane.rule_store.find("room").lock is not None

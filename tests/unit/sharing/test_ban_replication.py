@@ -167,6 +167,7 @@ def test_ban_extended_during_a_partition_survives_being_lifted_on_the_other_side
 
 
 def test_ban_duration_is_unaffected_by_clock_skew(cluster: Cluster) -> None:
+    cluster.use_system_clocks()
     cluster.skews |= {"b": 3600.0, "c": -3600.0}
     cluster.kill("e")
     ban(cluster, "a", seconds=600)

@@ -89,6 +89,7 @@ def test_room_that_opens_without_a_claim_enters_the_census(opener: str) -> None:
 def test_fencing_numbers_rise_when_a_room_reopens_after_its_owner_was_killed(has_closed: bool) -> None:
     cluster = Cluster("b", "a")  # the founder votes
     cluster.client = WaitingClient
+    cluster.use_system_clocks()
     cluster.skews["a"] = 100.0 if has_closed else 0.0
     alice = cluster.enter_at("a", "alice", room := room_of(cluster, "a"))
     number = alice.call("claim", name="floor")["number"]

@@ -28,6 +28,7 @@ def test_sessions_resume_after_takeover_despite_hours_of_clock_skew(cluster: Clu
     alice = cluster.enter_at("a", "alice")
     for _ in range(3):  # owners of either kind, one after another
         owner = cluster.owner()
+        cluster.use_system_clocks()
         cluster.skews = {cluster.others(owner)[0]: hours * HOUR}
         epoch = alice.call("roomInfo")["room"]["epoch"]
         cluster.kill(owner)

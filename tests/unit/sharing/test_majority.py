@@ -210,6 +210,7 @@ def test_fencing_numbers_rise_after_a_restart_of_all_nodes_with_clocks_set_back(
     cluster.advance(REMEMBER_SECONDS + 2)
     for name in "abc":
         cluster.kill(name, with_machine=True)
+        cluster.use_system_clocks()
         cluster.skews[name] = -3600
     for name in "bc":
         cluster.start(name)

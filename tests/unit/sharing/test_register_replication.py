@@ -62,6 +62,7 @@ def test_returning_node_catches_up_on_the_replicated_store_and_revives_no_delete
 
 
 def test_replicated_store_converges_on_the_later_write_despite_clock_skew_and_partitions(cluster: Cluster) -> None:
+    cluster.use_system_clocks()
     cluster.skews |= {"b": 3600.0}
     run_now(register(cluster, "b").put("room", "x", b"by the fast clock"))
     cluster.advance(0.1)

@@ -76,6 +76,7 @@ class AuthHandler:
     server: dict[str, str]
     clock: Callable[[], float]
     wall: Callable[[], float]
+    system_time: Callable[[], float]
     spawn: Callable[[Coroutine[Any, Any, None]], object]
     is_here: Callable[[str], bool]
     invitations: Invitations
@@ -93,7 +94,7 @@ class AuthHandler:
             sessions=self.sessions,
             settings=self.settings,
             clock=self.clock,
-            wall=self.wall,
+            wall=self.system_time,
             check_bans=self.check_bans,
         )
 
