@@ -1,4 +1,4 @@
-"""Processes whose wall clock is ahead, for tests of what happens to a deployment with age.
+"""Processes whose wall clock is ahead or jumps, for tests of aged deployments and wrong clocks.
 
 A preloaded library shifts the clock of Python, Rust, OpenSSL and nginx. The machine's clock, the monotonic clock and the times of
 files stay as they are. Go programs, such as Caddy and pebble, read the clock without the C library, and are not affected.
@@ -9,6 +9,7 @@ Debian 12's libfaketime is no alternative: if it leaves the monotonic clock alon
 
 from __future__ import annotations
 
+import struct
 import subprocess
 import time
 from pathlib import Path
@@ -20,8 +21,12 @@ TOLERANCE_SECONDS = 600
 
 def build_clock_library(folder: Path, seconds: int = TWO_YEARS) -> Path:
     """Return a new library in `folder` that puts the wall clock ahead. A container needs it mounted, and named in LD_PRELOAD."""
-    source, library = Path(__file__).with_name("shifted_clock.c"), folder / f"clock_ahead_{seconds}.so"
-    flags = ("-shared", "-fPIC", "-Wall", "-Werror", f"-DSHIFT_SECONDS={seconds}L")
+    return _compile(folder / f"clock_ahead_{seconds}.so", f"-DSHIFT_SECONDS={seconds}L")
+
+
+def _compile(library: Path, definition: str) -> Path:
+    source = Path(__file__).with_name("shifted_clock.c")
+    flags = ("-shared", "-fPIC", "-Wall", "-Werror", definition)
     subprocess.run(["cc", *flags, "-o", library, source, "-ldl"], check=True)
     library.chmod(0o755)  # services and containers run as other users
     return library
@@ -30,6 +35,19 @@ def build_clock_library(folder: Path, seconds: int = TWO_YEARS) -> Path:
 def clock_environment(folder: Path, seconds: int = TWO_YEARS) -> dict[str, str]:
     """Return the environment variables that put the wall clock of a process and its children ahead."""
     return {"LD_PRELOAD": str(build_clock_library(folder, seconds))}
+
+
+class MovableClock:
+    """Wall clock of the processes that are started with `environment`. It is right until the first `shift`."""
+
+    def __init__(self, folder: Path) -> None:
+        self._file = folder / "clock_shift"
+        self._file.write_bytes(struct.pack("l", 0))
+        self.environment = {"LD_PRELOAD": str(_compile(folder / "movable_clock.so", f'-DSHIFT_FILE="{self._file}"'))}
+
+    def shift(self, seconds: int) -> None:
+        with self._file.open("r+b") as file:  # the processes have mapped the file, so it must not be truncated
+            file.write(struct.pack("l", seconds))
 
 
 def assert_is_ahead(unix_time: float, seconds: int = TWO_YEARS) -> None:

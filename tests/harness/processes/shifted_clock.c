@@ -1,12 +1,28 @@
-/* Preloaded library that moves the wall clock of a process ahead by SHIFT_SECONDS. clock_ahead.py builds it. */
+/* Preloaded library that moves the wall clock of a process by SHIFT_SECONDS, or by the number in SHIFT_FILE. clock_ahead.py builds it. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
+#include <fcntl.h>
 #include <linux/sockios.h>
 #include <semaphore.h>
 #include <stdarg.h>
 #include <sys/ioctl.h>
+#include <sys/mman.h>
 #include <sys/time.h>
 #include <time.h>
+#include <unistd.h>
+
+#ifdef SHIFT_FILE
+static long read_shift(void) {
+    static volatile long *shift;
+    if (!shift) {
+        int file = open(SHIFT_FILE, O_RDONLY);
+        shift = mmap(NULL, sizeof *shift, PROT_READ, MAP_SHARED, file, 0);
+        close(file);
+    }
+    return *shift;
+}
+#define SHIFT_SECONDS read_shift()
+#endif
 
 #define LOAD_ORIGINAL(name)             \
     static __typeof__(name) *original; \
