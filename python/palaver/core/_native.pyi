@@ -55,6 +55,7 @@ __all__ = [
     "IS_DEBUG_BUILD",
     "Beat",
     "BroadcastBuffer",
+    "BroadcastRun",
     "ClusterDriver",
     "FailureDetector",
     "FanoutStrategy",
@@ -735,6 +736,14 @@ class Opened:
     """Number of the packet. The sender has one counter for all peers, so numbers increase with gaps."""
 
 @final
+class BroadcastRun:
+    """Consecutive broadcasts of one stream that an ``AsyncCluster`` has not returned yet. Programs use that class instead."""
+
+    def take(self) -> Event:
+        """Return the next ``BroadcastReceived``, and free its room in the driver's queue. Raise IndexError after the last."""
+    def __len__(self) -> int: ...
+
+@final
 class MapReplica:
     """Native part of a ``SharedMap``. Programs use that class instead."""
 
@@ -868,6 +877,8 @@ class ClusterDriver:
         room in the queue until ``release``. A program with a queue of its own can thus see all other events at once, and still
         slow senders down.
         """
+    def _drain_runs(self) -> list[Event | BroadcastRun]:
+        """Return the events of ``drain(hold=True)``, with runs in place of the broadcasts."""
     def release(self) -> None:
         """Free the room of the oldest event that ``drain`` has held."""
     def beat(self) -> None:

@@ -17,11 +17,18 @@ from pathlib import Path
 from time import monotonic
 from typing import Any, Final, Self, TypedDict, TypeVar, Unpack
 
-from palaver.core._native import ClusterDriver, KeyManager, MapReplica, NodeMetadata, rendezvous, sign_ticket
+from palaver.core._native import (
+    BroadcastRun,
+    ClusterDriver,
+    KeyManager,
+    MapReplica,
+    NodeMetadata,
+    rendezvous,
+    sign_ticket,
+)
 from palaver.core.credentials import IDENTITY_FILE, NO_EXPIRY, derive_authority, load_or_create_keys
 from palaver.core.errors import ArgumentError, CapacityError, RequestError, StoppedError
 from palaver.core.events import (
-    BroadcastReceived,
     BroadcastsLost,
     DeliveryStalled,
     Event,
@@ -81,7 +88,7 @@ MAX_HANDLERS: Final = 1024
 """Maximum number of requests that are being answered at once. Further ones are refused."""
 MAX_OTHER_EVENTS: Final = 4096
 """Maximum number of unread events other than messages. The oldest are dropped first."""
-_MESSAGES: Final = (BroadcastReceived, BroadcastsLost, MessageReceived, StreamInterrupted)
+_MESSAGES: Final = (BroadcastRun, BroadcastsLost, MessageReceived, StreamInterrupted)
 """Events that keep their room in the driver's queue until the program has read them."""
 _ADMISSION_OPTIONS: Final = ("authorities", "allowed_keys", "administrators", "ticket")
 _UNAVAILABLE: Final = (errno.EADDRINUSE, errno.EADDRNOTAVAIL)
@@ -176,7 +183,8 @@ class AsyncCluster:
         self.has_joined = False
         """Whether the member has joined, or is among its seeds and has founded the cluster with no seed out of its reach."""
         self._join = JoinStatus(self._seeds)
-        self._events: deque[Event] = deque()
+        self._events: deque[Event | BroadcastRun] = deque()
+        """Unread events. A run has one entry for each of its broadcasts."""
         self._other_events = 0
         self._own_bytes = 0
         self._has_news = asyncio.Event()
@@ -379,7 +387,7 @@ class AsyncCluster:
         """Send up to 64 KiB to all other members, and wait for room first if necessary. A cancelled call has sent nothing."""
         if monotonic() < self._slice.ends_at:
             try:  # `_with_room` costs more than a small broadcast
-                self._driver.broadcast(_as_bytes(payload), urgent=urgent)
+                self._driver.broadcast(payload if type(payload) is bytes else _as_bytes(payload), urgent=urgent)
             except (CapacityError, StoppedError):
                 pass
             else:
@@ -494,6 +502,8 @@ class AsyncCluster:
             self._check_started()
             await self._wait_for_news()
         event = self._events.popleft()
+        if type(event) is BroadcastRun:
+            return event.take()
         if self._own_bytes and isinstance(event, MessageReceived) and event.origin == self._node_id:
             self._own_bytes -= len(event.payload) + OWN_MESSAGE_OVERHEAD
             self._is_writable.set()
@@ -509,8 +519,10 @@ class AsyncCluster:
 
     def _drain(self) -> None:
         self._has_news.set()  # first, so that a waiting reader gets earlier broadcasts before new request handlers run
-        for event in self._driver.drain(hold=True):
-            if isinstance(event, _MESSAGES):
+        for event in self._driver._drain_runs():
+            if type(event) is BroadcastRun:
+                self._events += [event] * len(event)
+            elif isinstance(event, _MESSAGES):
                 self._events.append(event)
             else:
                 self._handle(event)

@@ -20,6 +20,7 @@ REASONS: Final[dict[type, str]] = {
     **dict.fromkeys(
         (SharedMap, MapChanges, _native.MapReplica), "it belongs to a running member; use dict(shared.items())"
     ),
+    _native.BroadcastRun: "it belongs to a running member",
     **dict.fromkeys((_native.StateStore, _native.WriteAheadLog), "it owns locked files; pass the path instead"),
     **dict.fromkeys((_native.MessageCache, _native.ReplayGuard), "each copy would accept the same message once more"),
     **dict.fromkeys((_native.FanoutStrategy, _native.GossipStrategy), "a copy would repeat the same random choices"),

@@ -44,6 +44,7 @@ mod _native {
     use crate::gossip::{
         admission::{node_id_of, sign_ban, sign_ticket},
         broadcast_buffer::BroadcastBuffer,
+        broadcast_run::BroadcastRun,
         cache::MessageCache,
         cluster_driver::ClusterDriver,
         envelope::GossipEnvelope,

@@ -305,12 +305,18 @@ mod tests {
     }
 
     fn broadcast(number: u8, urgent: bool) -> DriverEvent {
-        DriverEvent::Engine(Event::Broadcast { origin: id(1), epoch: 1, urgent, payload: vec![number], number: None })
+        DriverEvent::Engine(Event::Broadcast {
+            origin: id(1),
+            epoch: 1,
+            urgent,
+            payload: vec![number].into(),
+            number: None,
+        })
     }
 
     fn payloads(events: &[DriverEvent]) -> Vec<u8> {
         let payload = |event: &DriverEvent| match event {
-            DriverEvent::Engine(Event::Broadcast { payload, .. }) => Some(payload[0]),
+            DriverEvent::Engine(Event::Broadcast { payload, .. }) => Some(payload.parts()[0][0]),
             _ => None,
         };
         events.iter().filter_map(payload).collect()

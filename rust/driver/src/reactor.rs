@@ -37,7 +37,7 @@ const MAX_POSTPONED_BYTES: usize = 1_500;
 const FETCH_INTERVAL: f64 = 0.001;
 /// Maximum number of turns at reading TCP connections, of one message each, before datagrams and timers get their turn.
 const MAX_STREAM_READS: usize = 16;
-/// Maximum number of the application's broadcasts that are taken before datagrams and timers get their turn.
+/// Number of the application's broadcasts after which datagrams and timers get their turn.
 const MAX_BROADCASTS: usize = 2_048;
 /// Size of the buffer for reading sockets, in bytes. Every UDP payload and every bulk message fits.
 const SCRATCH: usize = 128 << 10;
@@ -185,7 +185,7 @@ impl Reactor {
         }
     }
 
-    /// Pass at most `count` of the application's broadcasts in each lane to the engine.
+    /// Pass about `count` of the application's broadcasts in each lane to the engine.
     fn take_broadcasts(&mut self, count: usize) {
         for urgent in [true, false] {
             let payloads = self.shared.submissions.take(urgent, count);

@@ -7,16 +7,20 @@ use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use palaver_gossip::Error;
-use palaver_gossip::engine::{Engine, Room};
+use palaver_gossip::engine::{Engine, PackedPayloads, Room};
 
 /// Room that a lane must have again before a refused application is told so, in bytes.
 const WRITABLE_BYTES: usize = 512 << 10;
 /// Amount of queued broadcasts that wakes the thread even if it would soon fetch them anyway, in bytes.
 const WAKING_BYTES: usize = 256 << 10;
+/// Limits of a chunk of queued broadcasts: bytes, unless one payload is larger, and messages.
+const CHUNK: (usize, usize) = (32 << 10, 256);
 
 #[derive(Debug)]
 struct LaneQueue {
-    payloads: VecDeque<Vec<u8>>,
+    chunks: VecDeque<PackedPayloads>,
+    /// Number of queued payloads.
+    count: usize,
     /// Sum of [`cost`] over the queued payloads.
     cost: usize,
     /// Room of the engine, without the queued payloads.
@@ -24,6 +28,24 @@ struct LaneQueue {
     has_refused: bool,
     /// Whether the latest [`Submissions::take`] has found broadcasts. The thread then looks again soon, and need not be woken for each.
     is_watched: bool,
+}
+
+impl LaneQueue {
+    fn push(&mut self, payload: &[u8]) {
+        self.count += 1;
+        self.cost += cost(payload.len());
+        let capacity = match self.chunks.back_mut() {
+            Some(last) if last.has_room(payload.len()) && last.iter().len() < CHUNK.1 => return last.push(payload),
+            Some(last) => {
+                last.shrink_to_fit();
+                CHUNK.0.max(payload.len())
+            }
+            None => payload.len(),
+        };
+        let mut chunk = PackedPayloads::with_capacity(capacity);
+        chunk.push(payload);
+        self.chunks.push_back(chunk);
+    }
 }
 
 #[derive(Debug)]
@@ -45,7 +67,8 @@ fn cost(size: usize) -> usize {
 impl Submissions {
     pub(crate) fn new(engine: &Engine) -> Self {
         let lane = |urgent| LaneQueue {
-            payloads: VecDeque::new(),
+            chunks: VecDeque::new(),
+            count: 0,
             cost: 0,
             room: engine.room(urgent),
             has_refused: false,
@@ -68,26 +91,32 @@ impl Submissions {
         }
         Error::check_size("broadcast", payload.len(), state.max_size)?;
         let lane = &mut state.lanes[usize::from(urgent)];
-        if lane.cost >= lane.room.bytes || lane.payloads.len() >= lane.room.messages {
+        if lane.cost >= lane.room.bytes || lane.count >= lane.room.messages {
             lane.has_refused = true;
             return Err(Error::Backlog);
         }
         let was_small = lane.cost < WAKING_BYTES;
-        lane.cost += cost(payload.len());
-        lane.payloads.push_back(payload.to_vec());
-        Ok((lane.payloads.len() == 1 && !lane.is_watched) || (was_small && lane.cost >= WAKING_BYTES))
+        lane.push(payload);
+        Ok((lane.count == 1 && !lane.is_watched) || (was_small && lane.cost >= WAKING_BYTES))
     }
 
-    /// Remove at most `count` broadcasts of a lane. They keep their room until the next [`Self::publish`].
-    pub(crate) fn take(&self, urgent: bool, count: usize) -> Vec<Vec<u8>> {
+    /// Remove chunks of a lane until they have `count` broadcasts. The broadcasts keep their room until the next [`Self::publish`].
+    pub(crate) fn take(&self, urgent: bool, count: usize) -> Vec<PackedPayloads> {
         let mut state = self.lock();
         let lane = &mut state.lanes[usize::from(urgent)];
-        let taken: Vec<_> = lane.payloads.drain(..count.min(lane.payloads.len())).collect();
-        let taken_cost: usize = taken.iter().map(|payload| cost(payload.len())).sum();
+        let (mut taken, mut taken_count, mut taken_cost) = (Vec::new(), 0, 0);
+        while taken_count < count
+            && let Some(chunk) = lane.chunks.pop_front()
+        {
+            taken_count += chunk.iter().len();
+            taken_cost += chunk.iter().map(|payload| cost(payload.len())).sum::<usize>();
+            taken.push(chunk);
+        }
+        lane.count -= taken_count;
         lane.cost -= taken_cost;
         lane.is_watched = !taken.is_empty();
         lane.room.bytes = lane.room.bytes.saturating_sub(taken_cost);
-        lane.room.messages = lane.room.messages.saturating_sub(taken.len());
+        lane.room.messages = lane.room.messages.saturating_sub(taken_count);
         taken
     }
 
@@ -98,11 +127,11 @@ impl Submissions {
         let mut is_writable = false;
         for (lane, urgent) in state.lanes.iter_mut().zip([false, true]) {
             lane.room = engine.room(urgent);
-            if lane.room.bytes >= lane.cost + WRITABLE_BYTES && lane.room.messages > lane.payloads.len() {
+            if lane.room.bytes >= lane.cost + WRITABLE_BYTES && lane.room.messages > lane.count {
                 is_writable |= std::mem::take(&mut lane.has_refused);
             }
         }
-        (is_writable, state.lanes.iter().any(|lane| !lane.payloads.is_empty()))
+        (is_writable, state.lanes.iter().any(|lane| lane.count > 0))
     }
 
     /// Return whether the thread must call [`Self::take`] again soon, because further broadcasts do not wake the thread.

@@ -129,6 +129,22 @@ async def test_async_cluster_broadcast_waits_for_a_slow_reader_and_loses_nothing
     await sending
 
 
+async def test_unread_broadcasts_keep_their_origin_urgency_and_order_after_the_reader_has_left(join: Join) -> None:
+    reader = await join()
+    first, second = await join(reader), await join(reader)
+    payloads = [bytes(at % 251 for at in range(size)) for size in (0, 100, 1024, 1024, 3000)]
+    expected = []
+    for sender, urgent in ((first, False), (first, True), (second, True)):
+        for number, payload in enumerate(payloads):
+            sender.driver.broadcast(payload, urgent=urgent)
+            expected.append((sender.node_id, urgent, number, payload))
+        # The loop stays blocked, so that the reader drains all streams at once.
+        assert sender.driver.flush(TIMEOUT_SECONDS) == []
+    await reader.leave()
+    events = [event async for event in reader if isinstance(event, BroadcastReceived)]
+    assert [(event.origin, event.urgent, event.number, event.payload) for event in events] == expected
+
+
 async def test_cancelled_async_cluster_broadcast_sends_nothing(join: Join, silent_seed: str) -> None:
     """Before the join, the log keeps all broadcasts, so its room does not depend on a reader."""
     reader, count = await join(), 0

@@ -2,7 +2,7 @@
 
 use std::os::fd::RawFd;
 use std::sync::mpsc::RecvTimeoutError;
-use std::sync::{Arc, MutexGuard};
+use std::sync::{MutexGuard, OnceLock};
 use std::time::Instant;
 
 use palaver_driver::{Driver, FlushResult, NodeStopped, Resolver, Settings};
@@ -16,6 +16,7 @@ use pyo3::types::{PyDict, PyString};
 use crate::arguments::{BorrowedBytesArgument, BytesArgument, NativeObjectArgument, PathArgument, boolean};
 use crate::convert::{DictItems, NumberArgument, TextArgument, seconds, set_fields, status_text};
 use crate::error::{ArgumentError, CoreResult, StoppedError};
+use crate::gossip::broadcast_run::BroadcastRun;
 use crate::gossip::cluster_arguments::{
     Address, PublicKeys, SeedArgument, admission, admission_ticket, configure, seed_list, tags as tags_of,
 };
@@ -36,22 +37,27 @@ const BLOCKED_AFTER: f64 = 3.0;
 #[pyclass(frozen, module = "palaver.core")]
 pub(crate) struct ClusterDriver {
     settings: Settings,
-    /// Handle of the node's thread, set once by `start`. The lock is never held while waiting.
-    driver: ForkAwareMutex<Option<Arc<Driver>>>,
+    /// Handle of the node's thread, set once by `start`.
+    driver: OnceLock<Driver>,
+    /// Lock that `start` holds.
+    starting: ForkAwareMutex<()>,
 }
 
 impl ClusterDriver {
-    fn lock(&self) -> PyResult<MutexGuard<'_, Option<Arc<Driver>>>> {
-        self.driver.lock().map_err(|_| forked())
+    fn lock(&self) -> PyResult<MutexGuard<'_, ()>> {
+        self.starting.lock().map_err(|_| forked())
     }
 
     /// Return the driver, even in a forked child, where only its addresses may be read.
-    fn started(&self) -> PyResult<Arc<Driver>> {
-        self.lock()?.clone().ok_or_else(|| StoppedError::new_err("the node has not been started; nothing was changed"))
+    fn started(&self) -> PyResult<&Driver> {
+        if self.driver.get().is_none() {
+            drop(self.lock()?); // another thread may be starting the node
+        }
+        self.driver.get().ok_or_else(|| StoppedError::new_err("the node has not been started; nothing was changed"))
     }
 
     /// Return the driver. Raise StoppedError before the start and in a forked child.
-    pub(crate) fn handle(&self) -> PyResult<Arc<Driver>> {
+    pub(crate) fn handle(&self) -> PyResult<&Driver> {
         let driver = self.started()?;
         if driver.is_forked() { Err(forked()) } else { Ok(driver) }
     }
@@ -63,7 +69,7 @@ impl ClusterDriver {
         action: impl FnOnce(&Driver) -> Result<R, NodeStopped> + Send,
     ) -> CoreResult<R> {
         let driver = self.handle()?;
-        Ok(py.detach(|| action(&driver))?)
+        Ok(py.detach(|| action(driver))?)
     }
 
     fn query<R: Send + 'static>(
@@ -144,7 +150,7 @@ impl ClusterDriver {
         if ![BLOCKED_AFTER, f64::INFINITY].contains(&blocked_after.0) && blocked_after.0 >= settings.leave_after {
             return Err(ArgumentError::new_err("blocked_after must be below leave_after; nothing was changed").into());
         }
-        Ok(Self { settings, driver: ForkAwareMutex::new(None) })
+        Ok(Self { settings, driver: OnceLock::new(), starting: ForkAwareMutex::new(()) })
     }
 
     #[pyo3(signature = (bind, *, advertise = None, seeds = ListArgument(Vec::new())), text_signature = "($self, bind, *, advertise=None, seeds=())")]
@@ -162,15 +168,15 @@ impl ClusterDriver {
             ..self.settings.clone()
         };
         py.detach(|| {
-            let mut driver = self.lock()?;
-            if driver.as_deref().is_some_and(Driver::is_forked) {
+            let (_starting, driver) = (self.lock()?, self.driver.get());
+            if driver.is_some_and(Driver::is_forked) {
                 return Err(forked().into());
             }
             if driver.is_some() {
                 let message = "the node has been started before; nothing was changed";
                 return Err(ArgumentError::new_err(message).into());
             }
-            *driver = Some(Arc::new(Driver::start(settings)?));
+            let _ = self.driver.set(Driver::start(settings)?); // empty, as checked under the lock
             Ok(())
         })
     }
@@ -208,6 +214,10 @@ impl ClusterDriver {
     ) -> CoreResult<Vec<Bound<'py, PyAny>>> {
         let driver = self.handle()?;
         Ok(events::events(py, py.detach(|| driver.drain(hold)))?)
+    }
+
+    fn _drain_runs<'py>(this: &Bound<'py, Self>) -> PyResult<Vec<Bound<'py, PyAny>>> {
+        BroadcastRun::drain(this)
     }
 
     fn release(&self) -> CoreResult<()> {
@@ -415,7 +425,7 @@ impl ClusterDriver {
 
 impl Drop for ClusterDriver {
     fn drop(&mut self) {
-        let Some(driver) = self.driver.lock().ok().and_then(|mut driver| driver.take()) else { return };
+        let Some(driver) = self.driver.take() else { return };
         if driver.is_forked() {
             std::mem::forget(driver);
         } else {

@@ -3,12 +3,12 @@
 use std::os::fd::{AsRawFd, IntoRawFd};
 
 use palaver_driver::{DriverEvent, JoinProgress, Reachability};
-use palaver_gossip::engine::{Event, JoinCause, Member, MemberChange, RequestFailure, StreamStart};
+use palaver_gossip::engine::{Event, JoinCause, Member, MemberChange, Payload, RequestFailure, StreamStart};
 use palaver_gossip::{NodeId, Status, Time};
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
-use pyo3::types::{PyDict, PyTuple, PyType};
-use pyo3::{IntoPyObjectExt, ffi, intern};
+use pyo3::types::{PyBytes, PyDict, PyTuple, PyType};
+use pyo3::{IntoPyObjectExt, ffi};
 
 use crate::convert::status_text;
 use crate::exit;
@@ -24,28 +24,56 @@ fn new_object<'py>(
     exit::call(&classes.bind(py).getattr(class)?, args)
 }
 
+/// Class `BroadcastReceived`, with the descriptor and the setter of each slot.
+struct BroadcastClass {
+    class: Py<PyType>,
+    slots: Vec<(Py<PyAny>, ffi::descrsetfunc)>,
+}
+
+impl BroadcastClass {
+    fn import(py: Python<'_>) -> PyResult<Self> {
+        let class = py.import(module_name!("events"))?.getattr("BroadcastReceived")?.cast_into::<PyType>()?;
+        let mut slots = Vec::new();
+        for name in ["origin", "epoch", "urgent", "number", "payload"] {
+            let descriptor = class.getattr(name)?;
+            // SAFETY: the thread is attached, and this slot of a type is null or a `descrsetfunc`.
+            let setter: Option<ffi::descrsetfunc> =
+                unsafe { std::mem::transmute(ffi::PyType_GetSlot(descriptor.get_type_ptr(), ffi::Py_tp_descr_set)) };
+            slots.push((descriptor.unbind(), setter.expect("the dataclass has slots")));
+        }
+        Ok(Self { class: class.unbind(), slots })
+    }
+}
+
+fn payload_bytes(py: Python<'_>, payload: Payload) -> PyResult<Bound<'_, PyBytes>> {
+    match payload.parts() {
+        [whole, []] => Ok(PyBytes::new(py, whole)),
+        [first, second] => PyBytes::new_with(py, payload.len(), |bytes| {
+            bytes[..first.len()].copy_from_slice(first);
+            bytes[first.len()..].copy_from_slice(second);
+            Ok(())
+        }),
+    }
+}
+
 /// Create a `BroadcastReceived` by filling its slots. The `__init__` of a frozen dataclass would take most of a reader's time.
-fn broadcast_received<'py>(
-    py: Python<'py>,
-    origin: &NodeId,
-    epoch: u64,
+pub(crate) fn broadcast_received<'py>(
+    origin: &Bound<'py, PyAny>,
+    epoch: &Bound<'py, PyAny>,
     urgent: bool,
-    payload: &[u8],
+    payload: Payload,
     number: Option<u64>,
 ) -> PyResult<Bound<'py, PyAny>> {
-    static CLASS: PyOnceLock<Py<PyType>> = PyOnceLock::new();
-    let class = CLASS.import(py, module_name!("events"), "BroadcastReceived")?;
+    static CLASS: PyOnceLock<BroadcastClass> = PyOnceLock::new();
+    let py = origin.py();
+    let BroadcastClass { class, slots } = CLASS.get_or_try_init(py, || BroadcastClass::import(py))?;
     // SAFETY: the thread is attached, and the result is a new reference, or null with an exception.
-    let event = unsafe { Bound::from_owned_ptr_or_err(py, ffi::PyType_GenericAlloc(class.as_type_ptr(), 0)) }?;
-    for (name, value) in [
-        (intern!(py, "origin"), id_text(py, origin).into_bound_py_any(py)?),
-        (intern!(py, "urgent"), urgent.into_bound_py_any(py)?),
-        (intern!(py, "payload"), payload.into_bound_py_any(py)?),
-        (intern!(py, "number"), number.into_bound_py_any(py)?),
-        (intern!(py, "epoch"), epoch.into_bound_py_any(py)?),
-    ] {
+    let event = unsafe { Bound::from_owned_ptr_or_err(py, ffi::PyType_GenericAlloc(class.as_ptr().cast(), 0)) }?;
+    let (urgent, number) = (urgent.into_bound_py_any(py)?, number.into_bound_py_any(py)?);
+    let payload = payload_bytes(py, payload)?.into_any();
+    for ((descriptor, setter), value) in slots.iter().zip([origin, epoch, &urgent, &number, &payload]) {
         // SAFETY: the thread is attached, and all three are living objects. The call takes its own reference to the value.
-        if unsafe { ffi::PyObject_GenericSetAttr(event.as_ptr(), name.as_ptr(), value.as_ptr()) } < 0 {
+        if unsafe { setter(descriptor.as_ptr(), event.as_ptr(), value.as_ptr()) } < 0 {
             return Err(PyErr::fetch(py));
         }
     }
@@ -68,7 +96,7 @@ pub(crate) fn events(py: Python<'_>, queued: impl IntoIterator<Item = DriverEven
     queued.into_iter().map(|event| driver_event(py, event)).collect()
 }
 
-fn driver_event(py: Python<'_>, event: DriverEvent) -> PyResult<Bound<'_, PyAny>> {
+pub(crate) fn driver_event(py: Python<'_>, event: DriverEvent) -> PyResult<Bound<'_, PyAny>> {
     match event {
         DriverEvent::Engine(event) => engine_event(py, event),
         DriverEvent::BroadcastsLost(count) => new_object(py, "BroadcastsLost", (count,)),
@@ -92,7 +120,7 @@ fn engine_event(py: Python<'_>, event: Event) -> PyResult<Bound<'_, PyAny>> {
         }
         Event::Suspected { node, suspect } => new_object(py, "Suspected", (id_text(py, &node), suspect)),
         Event::Broadcast { origin, epoch, urgent, payload, number } => {
-            broadcast_received(py, &origin, epoch, urgent, &payload, number)
+            broadcast_received(&id_text(py, &origin), &epoch.into_bound_py_any(py)?, urgent, payload, number)
         }
         Event::BroadcastsLost { origin, epoch, urgent, first, count } => {
             new_object(py, "BroadcastsLost", (count, id_text(py, &origin), first, urgent, epoch))

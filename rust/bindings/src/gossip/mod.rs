@@ -2,6 +2,7 @@
 
 pub(crate) mod admission;
 pub(crate) mod broadcast_buffer;
+pub(crate) mod broadcast_run;
 pub(crate) mod cache;
 pub(crate) mod cluster_arguments;
 pub(crate) mod cluster_driver;

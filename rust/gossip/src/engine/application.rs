@@ -98,7 +98,7 @@ impl Engine {
                 origin,
                 epoch,
                 urgent,
-                payload: content[HEAD..].to_vec(),
+                payload: content[HEAD..].to_vec().into(),
                 number: None,
             });
         }

@@ -16,6 +16,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use super::message_receiving::message_weight;
 use super::wire::split_batches;
 use crate::record::read_u64;
 use crate::signed_body::{MIN_BYTES, SignedBody};
@@ -93,6 +94,8 @@ pub(super) struct Batch {
     range: Range<usize>,
     /// Whether the size of the buffer counts as the memory of this batch. Of the stored batches of one burst, only the last is charged.
     is_charged: bool,
+    /// Whether the messages of this batch may keep the buffer instead of a copy.
+    is_lent: bool,
 }
 
 /// Part of a message within one batch.
@@ -134,7 +137,18 @@ impl Batch {
             rest = after;
         }
         let (epoch, is_continuation) = (read_u64(content, 0), content[25] & 1 != 0);
-        Ok(Self { epoch, lane, number, first_message, is_continuation, proof, buffer, range, is_charged: true })
+        Ok(Self {
+            epoch,
+            lane,
+            number,
+            first_message,
+            is_continuation,
+            proof,
+            buffer,
+            range,
+            is_charged: true,
+            is_lent: false,
+        })
     }
 
     pub(super) fn as_bytes(&self) -> &[u8] {
@@ -158,10 +172,23 @@ impl Batch {
     }
 
     /// Count the memory of a burst only for the last of its batches in `batches`, which a log drops last.
-    pub(super) fn charge_shared_buffers(batches: &mut [Self]) {
-        for index in 1..batches.len() {
-            batches[index - 1].is_charged = !Arc::ptr_eq(&batches[index - 1].buffer, &batches[index].buffer);
+    ///
+    /// Lend the buffer of broadcasts to its messages if they weigh as much as the buffer, so that the room in the application's queue still
+    /// bounds the memory.
+    pub(super) fn share_buffers(batches: &mut [Self]) {
+        for burst in batches.chunk_by_mut(|a, b| Arc::ptr_eq(&a.buffer, &b.buffer)) {
+            let (last, weight) = (burst.len() - 1, message_weight(burst[0].buffer.len()));
+            let ends = burst.iter().flat_map(Self::fragments).filter(|fragment| fragment.is_last);
+            let is_lent = ends.take(weight).count() == weight && burst[0].lane.is_broadcast();
+            for (index, batch) in burst.iter_mut().enumerate() {
+                (batch.is_charged, batch.is_lent) = (index == last, is_lent);
+            }
         }
+    }
+
+    /// Return the buffer with the fragments, if messages may keep that buffer.
+    pub(super) fn lent_buffer(&self) -> Option<&Arc<[u8]>> {
+        self.is_lent.then_some(&self.buffer)
     }
 
     /// Sign a batch of broadcasts, unless it is signed already. A batch is signed when it is first sent, which spreads the work of a burst.
@@ -272,6 +299,7 @@ impl BatchWriter {
             buffer: self.open.as_slice().into(),
             range: 0..self.open.len(),
             is_charged: true,
+            is_lent: false,
         };
         self.open.clear();
         self.next_batch += 1;

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::batch::{Batch, Lane};
+use super::batch::{Batch, Fragment, Lane};
 use super::routes::Route;
 use super::stream_bounds::StreamState;
 use super::wire::{Acknowledgement, DataHeader, SPAN};
-use super::{EngineConfig, burst};
+use super::{EngineConfig, Payload, burst, message_weight};
 use crate::Time;
 
 /// Maximum size of a message in a log, in bytes: a payload, and the header of a request.
@@ -17,7 +17,7 @@ const MAX_MESSAGE: usize = EngineConfig::MAX_MESSAGE + super::requests::MAX_HEAD
 pub(super) enum Delivery {
     Message {
         number: u64,
-        payload: Vec<u8>,
+        payload: Payload,
     },
     Gap {
         first: u64,
@@ -25,6 +25,13 @@ pub(super) enum Delivery {
     },
     /// The origin has failed, and may have sent more.
     Interruption,
+}
+
+impl Delivery {
+    /// Return the room that the delivery takes in the application's queue.
+    pub(super) fn weight(&self) -> usize {
+        message_weight(if let Self::Message { payload, .. } = self { payload.len() } else { 0 })
+    }
 }
 
 /// Knowledge of a receiver about the first message that is meant for it.
@@ -73,7 +80,7 @@ pub(super) struct IncomingLog {
     /// Whether batches were skipped, so that the message numbers of the next batch count.
     has_skipped: bool,
     /// Received fragments of message `next_message`. None while the rest of a lost message is discarded.
-    partial: Option<Vec<u8>>,
+    partial: Option<Payload>,
     echo: u64,
     bulk_echo: u64,
     /// Batches that wait for an earlier one, or for room in the application's queue.
@@ -104,7 +111,7 @@ impl IncomingLog {
             next_message: 0,
             available_from: 0,
             has_skipped: false,
-            partial: Some(Vec::new()),
+            partial: Some(Payload::default()),
             echo: 0,
             bulk_echo: 0,
             waiting: BTreeMap::new(),
@@ -156,7 +163,7 @@ impl IncomingLog {
         }
         let before = std::mem::replace(&mut self.start, Start::Known(message));
         if before == Start::Unknown {
-            (self.next, self.next_message, self.partial) = (batch, message, Some(Vec::new()));
+            (self.next, self.next_message, self.partial) = (batch, message, Some(Payload::default()));
             self.waiting = self.waiting.split_off(&batch);
             self.waiting_bytes = self.waiting.values().map(Batch::stored_bytes).sum();
         }
@@ -176,18 +183,32 @@ impl IncomingLog {
         number == self.next.max(self.available_from)
     }
 
-    /// Store batches that the log lacks, until they can be delivered.
-    pub(super) fn insert(&mut self, mut batches: Vec<Batch>, now: Time) {
+    /// Take batches that the log lacks. Return the small broadcasts that are due, as far as `room` allows, and store the other batches for
+    /// [`Self::deliver_batch`]. Storing a batch takes longer than delivering it.
+    pub(super) fn insert(&mut self, mut batches: Vec<Batch>, mut room: usize, now: Time) -> Vec<Delivery> {
         if self.waiting.is_empty() {
             self.progress_at = now;
         }
-        Batch::charge_shared_buffers(&mut batches);
+        Batch::share_buffers(&mut batches);
+        let mut deliveries = Vec::with_capacity(batches.len());
         for batch in batches {
+            if batch.number < self.next {
+                continue; // the message has this batch twice
+            }
+            let is_due = batch.number == self.next && self.waiting.is_empty() && !self.state.is_held;
+            if is_due && room > 0 && batch.lent_buffer().is_some() {
+                self.unpack(batch, now, |delivery| {
+                    room = room.saturating_sub(delivery.weight());
+                    deliveries.push(delivery);
+                });
+                continue;
+            }
             self.waiting_bytes += batch.stored_bytes();
             if let Some(repeated) = self.waiting.insert(batch.number, batch) {
                 self.waiting_bytes -= repeated.stored_bytes();
             }
         }
+        deliveries
     }
 
     /// Record that the origin has written the batches and messages before `end`.
@@ -243,11 +264,18 @@ impl IncomingLog {
         if self.has_hole() || (self.waiting.is_empty() && self.next >= self.written.0) {
             return std::mem::take(&mut self.owes_interruption).then(|| deliver(Delivery::Interruption)).is_some();
         }
-        let Some((number, batch)) = self.waiting.pop_first() else {
+        let Some((_, batch)) = self.waiting.pop_first() else {
             self.deliver_end(deliver);
             return true;
         };
-        self.has_skipped |= number > self.next;
+        self.waiting_bytes -= batch.stored_bytes();
+        self.unpack(batch, now, deliver);
+        true
+    }
+
+    /// Pass the gap before a batch and the messages that the batch completes to `deliver`.
+    fn unpack(&mut self, batch: Batch, now: Time, mut deliver: impl FnMut(Delivery)) {
+        self.has_skipped |= batch.number > self.next;
         let first_whole = batch.first_message + u64::from(batch.is_continuation);
         if self.start == Start::Unknown {
             (self.start, self.next_message) = (Start::Guessed(first_whole), first_whole);
@@ -257,34 +285,40 @@ impl IncomingLog {
                 deliver(Delivery::Gap { first: self.next_message, count: first_whole - self.next_message });
                 self.next_message = first_whole;
             }
-            self.partial = (!batch.is_continuation).then(Vec::new);
+            self.partial = (!batch.is_continuation).then(Payload::default);
         }
         for fragment in batch.fragments() {
-            self.add_fragment(fragment.bytes, fragment.is_last, &mut deliver);
+            self.add_fragment(&batch, fragment, &mut deliver);
         }
-        (self.next, self.progress_at) = (number + 1, now);
-        self.waiting_bytes -= batch.stored_bytes();
+        (self.next, self.progress_at) = (batch.number + 1, now);
         if batch.lane.is_broadcast() {
             self.retained_bytes += batch.stored_bytes();
             self.retained.push_back((now, batch));
         }
-        true
     }
 
-    fn add_fragment(&mut self, bytes: &[u8], is_last: bool, deliver: &mut impl FnMut(Delivery)) {
+    fn add_fragment(
+        &mut self,
+        batch: &Batch,
+        Fragment { bytes, is_last }: Fragment<'_>,
+        deliver: &mut impl FnMut(Delivery),
+    ) {
         if self.partial.as_ref().is_some_and(|partial| partial.len() + bytes.len() > MAX_MESSAGE) {
             deliver(Delivery::Gap { first: self.next_message, count: 1 }); // only a faulty origin sends such a message
             (self.next_message, self.partial) = (self.next_message + 1, None);
         }
-        if let Some(partial) = &mut self.partial {
+        if let (Some(partial), Some(buffer)) = (&mut self.partial, batch.lent_buffer()) {
+            partial.append_shared(buffer, bytes);
+        } else if let Some(partial) = &mut self.partial {
             if partial.is_empty() && !is_last {
                 let rest = self.waiting.values().take_while(|batch| batch.first_message == self.next_message);
                 let rest = rest.take(burst::MAX_BATCHES as usize).filter_map(|batch| batch.fragments().next());
-                partial.reserve_exact(bytes.len() + rest.map(|fragment| fragment.bytes.len()).sum::<usize>());
+                let size = bytes.len() + rest.map(|fragment| fragment.bytes.len()).sum::<usize>();
+                *partial = Vec::with_capacity(size).into();
             }
-            partial.extend_from_slice(bytes);
+            partial.append(bytes);
         }
-        if is_last && let Some(payload) = self.partial.replace(Vec::new()) {
+        if is_last && let Some(payload) = self.partial.replace(Payload::default()) {
             deliver(Delivery::Message { number: self.next_message, payload });
             self.next_message += 1;
         }
@@ -318,5 +352,82 @@ impl IncomingLog {
             received[bit / 8] |= 1 << (bit % 8);
         }
         Acknowledgement { lane, epoch, next: self.next, echo: self.echo, bulk_echo: self.bulk_echo, is_full, received }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use proptest::prelude::*;
+
+    use super::super::outgoing_log::OutgoingLog;
+    use super::*;
+    use crate::KeyManager;
+
+    fn now() -> Time {
+        Time::new(0.0).unwrap()
+    }
+
+    fn bursts_of(messages: &[Vec<u8>]) -> Vec<Arc<[u8]>> {
+        let (mut log, mut bursts, mut next) = (OutgoingLog::new(7, Lane::Ordinary), Vec::new(), 0);
+        for message in messages {
+            log.append(message, now());
+        }
+        log.close_batch(now());
+        while next < log.end() {
+            let mut bytes = Vec::new();
+            next = log.write_bulk(next, &KeyManager::from_seed(&[1; 32]), true, &mut bytes).unwrap();
+            bursts.push(bytes.into());
+        }
+        bursts
+    }
+
+    fn receive(log: &mut IncomingLog, batches: Vec<Batch>, room: usize) -> Vec<Delivery> {
+        let mut deliveries = log.insert(batches, room, now());
+        while log.deliver_batch(now(), |delivery| deliveries.push(delivery)) {}
+        deliveries
+    }
+
+    #[test]
+    fn unread_broadcasts_keep_their_packet_only_if_they_weigh_as_much() {
+        for (new_batches, is_kept) in [(96, true), (10, false)] {
+            let packet = &bursts_of(&vec![vec![1; 1024]; 100])[0];
+            let batches = burst::decode(packet, 0).unwrap()[..new_batches].to_vec();
+            let unread = receive(&mut IncomingLog::new(now()), batches, usize::MAX);
+            assert!(!unread.is_empty());
+            assert_eq!(Arc::strong_count(packet) > 1, is_kept);
+        }
+    }
+
+    #[test]
+    fn a_burst_is_delivered_only_as_far_as_the_application_has_room() {
+        let batches = burst::decode(&bursts_of(&vec![vec![1; 1024]; 100])[0], 0).unwrap();
+        assert_eq!(IncomingLog::new(now()).insert(batches, 5, now()).len(), 5);
+    }
+
+    #[test]
+    fn a_batch_that_one_packet_has_twice_is_delivered_once() {
+        let batches = burst::decode(&bursts_of(&[vec![1]])[0], 0).unwrap();
+        assert_eq!(receive(&mut IncomingLog::new(now()), [batches.clone(), batches].concat(), 9).len(), 1);
+    }
+
+    proptest! {
+        #[test]
+        fn broadcasts_of_any_sizes_arrive_intact_with_any_room_and_reordered_bursts(
+            sizes in prop::collection::vec(prop_oneof![20 => 0..3usize, 80 => 0..2_500usize, 1 => 0..=65_536usize], 1..300),
+            room in 0..150usize,
+            is_reversed: bool,
+        ) {
+            let messages: Vec<Vec<u8>> = sizes.iter().map(|size| (0..*size).map(|at| ((at + size) % 251) as u8).collect()).collect();
+            let (mut log, mut bursts) = (IncomingLog::new(now()), bursts_of(&messages));
+            if is_reversed {
+                bursts.reverse();
+            }
+            let read = bursts.iter().flat_map(|packet| receive(&mut log, burst::decode(packet, 0).unwrap(), room));
+            let sent = (0..).zip(messages).map(|(number, bytes)| Delivery::Message { number, payload: bytes.into() });
+            prop_assert!(read.eq(sent));
+            prop_assert_eq!(log.waiting_bytes, 0);
+        }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use super::{AdmissionPolicy, Ban};
+use super::{AdmissionPolicy, Ban, PackedPayloads};
 use crate::{AdmissionTicket, MapHandle, NodeId, NodeMetadata, Status, Time, Vitals};
 
 /// The current time, by the monotonic clock and by the wall clock.
@@ -62,7 +62,7 @@ pub enum Command {
         /// Whether the broadcasts use the urgent lane.
         urgent: bool,
         /// Payloads of at most [`super::EngineConfig::MAX_MESSAGE`] bytes.
-        payloads: Vec<Vec<u8>>,
+        payloads: Vec<PackedPayloads>,
     },
     /// Report [`super::Event::Flushed`] once all messages so far are acknowledged.
     Flush {

@@ -23,6 +23,7 @@ use super::message_receiving::IncomingMessages;
 use super::message_sending::OutgoingMessages;
 use super::packets::Transport;
 use super::partition::PartitionDetector;
+use super::payload::PackedPayloads;
 use super::probe::{LocalHealth, ProbeTracker};
 use super::probe_order::ProbeOrder;
 use super::requests::PendingRequests;
@@ -343,9 +344,9 @@ impl Engine {
             Command::Broadcast { urgent, payload } => self.broadcast(urgent, &payload)?,
             Command::TakeBroadcasts { urgent, payloads } => {
                 let too_long =
-                    |payload: &Vec<u8>| Error::check_size("broadcast", payload.len(), EngineConfig::MAX_MESSAGE);
-                payloads.iter().try_for_each(too_long)?;
-                payloads.iter().for_each(|payload| self.take_broadcast(urgent, payload));
+                    |payload: &[u8]| Error::check_size("broadcast", payload.len(), EngineConfig::MAX_MESSAGE);
+                payloads.iter().flat_map(PackedPayloads::iter).try_for_each(too_long)?;
+                payloads.iter().flat_map(PackedPayloads::iter).for_each(|payload| self.take_broadcast(urgent, payload));
             }
             Command::Flush { id, timeout } => self.flush(Some(id), timeout, timeout),
             Command::Send { to, payload } => self.send_message(to, &payload)?,

@@ -151,13 +151,14 @@ impl Engine {
         let Some(log) = self.incoming.logs.get(key) else { return };
         batches.retain(|batch| log.lacks(batch.number));
         let Some(end) = batches.last().map(Batch::end) else { return };
-        let (now, offered) = (self.clock.now, batches.len());
+        let (now, offered, room) = (self.clock.now, batches.len(), self.incoming.room[key.2 as usize]);
         if self.incoming.waiting_bytes >= MAX_WAITING_BYTES {
             // Only batches that are due pass, so that each log exceeds the limit by one message at most.
-            let has_room = !log.state.is_held && self.incoming.room[key.2 as usize] > 0;
+            let has_room = !log.state.is_held && room > 0;
             let run = batches.chunk_by(|a, b| a.number + 1 == b.number).next();
             batches.truncate(run.filter(|run| has_room && log.is_next(run[0].number)).map_or(0, <[Batch]>::len));
         }
+        let mut deliveries = Vec::new();
         self.incoming.change(key, |log| {
             if log.state.is_closed {
                 log.record_written(end, now);
@@ -168,9 +169,10 @@ impl Engine {
                 log.record_written(end, now);
             }
             if !batches.is_empty() {
-                log.insert(batches, now);
+                deliveries = log.insert(batches, room, now);
             }
         });
+        deliveries.into_iter().for_each(|delivery| self.report_delivery(key, delivery));
         self.deliver(key);
         self.wake_repair(REPAIR_INTERVALS.0);
     }
@@ -190,15 +192,16 @@ impl Engine {
 
     pub(super) fn report_delivery(&mut self, key: &StreamKey, delivery: Delivery) {
         let (origin, epoch, lane) = *key;
-        let size = if let Delivery::Message { payload, .. } = &delivery { payload.len() } else { 0 };
         let room = &mut self.incoming.room[lane as usize];
-        *room = room.saturating_sub(message_weight(size));
+        *room = room.saturating_sub(delivery.weight());
         let urgent = lane == Lane::Urgent;
         let event = match delivery {
             Delivery::Message { payload, .. } if lane == Lane::Request => {
-                return self.handle_request_or_reply(key, &payload);
+                return self.handle_request_or_reply(key, &payload.into_vec());
             }
-            Delivery::Message { payload, .. } if lane == Lane::Direct => Event::Message { origin, payload },
+            Delivery::Message { payload, .. } if lane == Lane::Direct => {
+                Event::Message { origin, payload: payload.into_vec() }
+            }
             Delivery::Message { number, payload } => {
                 Event::Broadcast { origin, epoch, urgent, payload, number: Some(number) }
             }

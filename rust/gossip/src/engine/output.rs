@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use super::RequestFailure;
+use super::{Payload, RequestFailure};
 use crate::{NodeId, NodeRecord, Status, Time};
 
 /// Actions from one or more calls of `handle`. The caller must clear it after processing.
@@ -70,7 +70,7 @@ pub enum Event {
         /// Whether the sender has marked the broadcast as urgent.
         urgent: bool,
         /// Payload.
-        payload: Vec<u8>,
+        payload: Payload,
         /// Number of the broadcast among those of its origin's process with the same urgency. None for an origin of release 0.2.
         number: Option<u64>,
     },

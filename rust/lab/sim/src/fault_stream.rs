@@ -43,7 +43,7 @@ impl FaultStream {
         let is_largest = self.sent % LARGEST_EVERY == LARGEST_EVERY - 2;
         let size = if is_largest { usize::MAX } else { SIZES[self.sent as usize % SIZES.len()] };
         let size = size.min(engine.max_broadcast());
-        let payloads = vec![Coverage::payload(self.sent, size)];
+        let payloads = vec![Coverage::payload(self.sent, size).into()];
         world.command(self.origin, Command::TakeBroadcasts { urgent: true, payloads }, &mut |_| {});
         self.sent += 1;
     }

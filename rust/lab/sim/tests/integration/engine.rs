@@ -90,7 +90,7 @@ fn a_broadcast_reaches_every_member_once() {
     world.command(7, command, &mut |_| {});
     world.run(15.0, &mut |node_event| {
         if let Event::Broadcast { payload: got, urgent, .. } = node_event.event {
-            assert_eq!((got, *urgent), (&payload, true));
+            assert_eq!((got, *urgent), (&payload.clone().into(), true));
             heard[node_event.node] += 1;
         }
     });

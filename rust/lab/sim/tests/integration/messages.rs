@@ -209,7 +209,7 @@ fn a_slow_reader_of_several_busy_origins_gets_the_bursts_that_its_full_buffer_ha
     cluster.world.quality.delay = 0.05;
     for round in 0..2 {
         for origin in 1..5 {
-            let payloads = vec![vec![0; 60_000]; 55];
+            let payloads = vec![vec![0; 60_000].into(); 55];
             cluster.world.command(origin, Command::TakeBroadcasts { urgent: false, payloads }, &mut count);
         }
         cluster.world.command(0, Command::SetQueueRoom([if round == 0 { usize::MAX } else { 0 }; 4]), &mut count);
