@@ -90,6 +90,12 @@ class HealthIssue(Struct, frozen=True):
     """Name of the affected thing, such as a receiver or setting, which tells issues of the same kind apart."""
     may_wait: bool = False
     """Whether the issue is not urgent, so that a fix within days is early enough."""
+    is_disabling: bool = False
+    """Whether the issue makes the node unready, although others of its kind do not."""
+
+    @property
+    def refuses_clients(self) -> bool:
+        return self.is_disabling or ISSUE_RULES[self.kind].refuses_clients
 
     @property
     def message(self) -> str:
@@ -129,7 +135,7 @@ class HealthReport:
         """Return the current issues with their start times as Unix time, in seconds."""
         now, before = self.wall_clock(), self._since
         issues = {(issue.kind, issue.subject): issue for issue in self._find_issues()}
-        self._since = {key: _start_of(key, before, now) for key in issues}
+        self._since = {key: min(_start_of(key, before, now), now) for key in issues}  # the clock can be set back
         return [
             (issue, self._since[key])
             for key, issue in issues.items()
@@ -143,7 +149,8 @@ class HealthReport:
         lasting = {(issue.kind, issue.subject): (issue, since) for issue, since in self.current_issues()}
         now, logged = self.wall_clock(), self._logged
         for key, (issue, since) in lasting.items():
-            if now - since >= ISSUE_RULES[issue.kind].log_after_seconds and now - logged.get(key, (0.0, ""))[0] >= DAY:
+            is_due = key not in logged or abs(now - logged[key][0]) >= DAY
+            if is_due and now - since >= ISSUE_RULES[issue.kind].log_after_seconds:
                 logged[key] = now, issue.summary
                 log.warning("needs attention: %s", issue.message, extra={"kind": issue.kind})
         for key in logged.keys() - lasting.keys():
@@ -151,7 +158,7 @@ class HealthReport:
 
     def why_not_ready(self) -> str | None:
         """Return the reason why the node should get no new clients, or None."""
-        return next((issue.summary for issue in self._find_issues() if ISSUE_RULES[issue.kind].refuses_clients), None)
+        return next((issue.summary for issue in self._find_issues() if issue.refuses_clients), None)
 
     def summary(self) -> str | None:
         """Return the summaries of all current issues in one line, or None if there are none."""
@@ -159,9 +166,10 @@ class HealthReport:
 
     def metrics(self) -> list[Metric]:
         """Return metrics with a value for every kind, because alerts cannot detect changes of a missing time series."""
-        present = {issue.kind for issue, _ in self.current_issues()}
+        issues = [issue for issue, _ in self.current_issues()]
+        present = {issue.kind for issue in issues}
         samples: dict[tuple[str, ...], float] = {(kind,): float(kind in present) for kind in ISSUE_RULES}
-        is_ready = not any(ISSUE_RULES[kind].refuses_clients for kind in present)
+        is_ready = not any(issue.refuses_clients for issue in issues)
         return [
             *gauges("node", {"ready": (float(is_ready), "Whether the node is ready for new clients.")}),
             Metric("node_attention", "gauge", "Whether the node has a health issue, by kind.", samples, ("kind",)),

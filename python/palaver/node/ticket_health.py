@@ -55,7 +55,10 @@ def check_conflicts(node: NodeParts) -> Iterator[HealthIssue]:
     own = node.rooms.links.tickets.own_problem
     if skewed := _names(conflict for conflict in conflicts if conflict.cause == "clock"):
         advice = f"synchronize the clocks here and at {skewed} with NTP (timedatectl set-ntp true)"
-        yield HealthIssue("clock", CLOCK_CONFLICT, advice, subject="members")
+        voters = {*node.rooms.router.majority.voter_names}
+        refusing = {conflict.name for conflict in conflicts if conflict.cause == "clock"}
+        is_outvoted = 2 * len(refusing & voters) > len(voters) > 1
+        yield HealthIssue("clock", CLOCK_CONFLICT, advice, subject="members", is_disabling=is_outvoted)
     tickets = [conflict for conflict in conflicts if conflict.cause == "ticket"]
     if valid := _names(conflict for conflict in tickets if conflict.problem is None):
         state = "has expired" if own == EXPIRED else "is signed by a revoked key"

@@ -17,7 +17,7 @@ import pytest
 
 from harness.clients.operator import ADMIN_TOKEN, ask, metrics
 from harness.networks.ports import free_port
-from harness.processes.clock_ahead import DAY, clock_environment
+from harness.processes.clock_ahead import DAY, MovableClock, clock_environment
 from harness.processes.cluster import ProcessCluster, process_cluster
 from harness.processes.command import palaver_in_process, run
 from harness.processes.formation import wait_until_formed
@@ -109,10 +109,10 @@ class Site:
         """Return how many links, direct or relayed, a node has opened since its start."""
         return sum(len(self.nodes[name].running.logged(f"opened {kind} link")) for kind in ("a", "an indirect"))
 
-    def expect_issue(self, name: str, kind: str, text: str) -> None:
+    def expect_issue(self, name: str, kind: str, text: str, status: int = 200) -> None:
         """Wait for an issue, which the doctor must repeat without blaming anything else."""
         poll_until(lambda: text in self.issues(name).get(kind, ""), lambda: f"{name}: {self.issues(name)}")
-        poll_until(lambda: self.readiness(name) == {503 if kind in ("expired", "joining") else 200})
+        poll_until(lambda: self.readiness(name) == {503 if kind in ("expired", "joining") else status})
         said = " ".join(run("doctor", f"--state-dir={self.state(name)}").stdout.split())
         assert text in said
         assert not WRONG_ADVICE.search(f"{said} {self.issues(name)}"), said
@@ -335,9 +335,36 @@ def test_node_that_gossip_refuses_for_its_clock_is_reported_at_both_sides(site: 
     site.nodes["c"].running.kill()
     site.start("c", **clock_environment(tmp_path, DAY))
     site.expect_issue("a", "clock", "synchronize the clocks here and at c")
-    site.expect_issue("c", "clock", "synchronize the clocks here and at a, b")
+    site.expect_issue("c", "clock", "synchronize the clocks here and at a, b", 503)
     site.restart("c")
     site.expect_healthy()
+
+
+@release
+@pytest.mark.parametrize("site", ["tcp"], indirect=True)
+async def test_node_returns_without_a_restart_once_its_clock_is_corrected(site: Site, tmp_path: Path) -> None:
+    def stall() -> None:
+        process = site.nodes["c"].running.process
+        process.send_signal(signal.SIGSTOP)
+        try:
+            poll_until(lambda: all({*site.nodes[name].statuses().values()} & {"unreachable", "dead"} for name in "ab"))
+        finally:
+            process.send_signal(signal.SIGCONT)
+
+    clock = MovableClock(tmp_path)
+    site.install(a=YEAR, b=YEAR, c=YEAR)
+    site.restart("c", **clock.environment)
+    site.expect_healthy()
+    clock.shift(9 * 3_600)
+    stall()
+    site.expect_issue("a", "clock", "synchronize the clocks here and at c")
+    site.expect_issue("c", "clock", "synchronize the clocks here and at a, b", 503)
+    clock.shift(0)
+    site.expect_healthy()
+    stall()
+    site.expect_healthy()
+    async with running_call(site) as call:
+        await call.expect_one_room()
 
 
 @release
