@@ -9,21 +9,26 @@ from __future__ import annotations
 import ast
 import os
 import re
+import signal
 import subprocess
 import sys
 import zipfile
+from contextlib import ExitStack
 from importlib.metadata import distributions
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 import palaver
 import palaver_core
 from harness.networks.namespaces import machine_network
+from harness.processes.clock_ahead import DAY, MovableClock
 from harness.processes.command import clean_environ
 from harness.programs.manual import code_blocks
+from harness.releases.earlier_release import RELEASE_0_7, earlier_python, missing_history
 from harness.releases.wheels import CORE_PROJECT, ROOT, core_wheel, node_wheel
-from harness.suite.waiting import TIMEOUT_SECONDS
+from harness.suite.waiting import TIMEOUT_SECONDS, poll_until
 from palaver import core, native
 from palaver.core import _native, aliases
 
@@ -41,6 +46,14 @@ async def names(cluster: AsyncCluster) -> list[str]:
 
 error: PalaverError = StoppedError()
 BlockingCluster().broadcast("text")
+"""
+MEMBER_PROGRAM = """\
+import sys
+from palaver_core import BlockingCluster
+
+with BlockingCluster(state_dir=sys.argv[1], seeds=sys.argv[2:], secret="0123456789abcdef" * 2, join_timeout=None) as cluster:
+    for line in sys.stdin:
+        print(repr(eval(line)), flush=True)
 """
 
 
@@ -114,6 +127,53 @@ def test_the_examples_and_the_building_blocks_need_only_the_package(python: Path
 
 def test_the_package_works_without_palaver_and_under_its_own_name(python: Path) -> None:
     run(python, "-P", USER_PROGRAMS, "alone")
+
+
+class MemberProcess:
+    """Process of MEMBER_PROGRAM, which ends with `stack`."""
+
+    def __init__(self, stack: ExitStack, python: Path, state: Path, *seeds: str, **variables: str) -> None:
+        self.log = state.with_suffix(".log")
+        command = python, "-I", "-c", MEMBER_PROGRAM, state, *seeds
+        pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": stack.enter_context(self.log.open("w"))}
+        self.process = stack.enter_context(
+            subprocess.Popen(command, env=clean_environ(**variables), text=True, **pipes)
+        )
+        stack.callback(self.process.kill)
+
+    def evaluate(self, expression: str) -> Any:
+        print(expression, file=self.process.stdin, flush=True)
+        answer = self.process.stdout.readline()
+        assert answer, self.log.read_text()
+        return ast.literal_eval(answer)
+
+    def count_alive(self) -> int:
+        return self.evaluate("sum(member.status == 'alive' for member in cluster.members())")
+
+
+@pytest.mark.timeout(BUILD_SECONDS)
+@pytest.mark.parametrize("release", [None, pytest.param(RELEASE_0_7, marks=pytest.mark.release)])
+def test_a_wrong_clock_is_logged_and_its_member_returns_after_the_correction(
+    python: Path, release: str | None, tmp_path: Path
+) -> None:
+    if release and (reason := missing_history()):
+        pytest.skip(reason)
+    clock, other_python = MovableClock(tmp_path), earlier_python(release) if release else python
+    with ExitStack() as stack:
+        ada = MemberProcess(stack, other_python, tmp_path / "ada")
+        seed = ada.evaluate("cluster.address")
+        ben = MemberProcess(stack, other_python, tmp_path / "ben", seed)
+        cleo = MemberProcess(stack, python, tmp_path / "cleo", seed, **clock.environment)
+        poll_until(lambda: ada.count_alive() == ben.count_alive() == cleo.count_alive() == 3)
+        clock.shift(365 * DAY)
+        cleo.process.send_signal(signal.SIGSTOP)
+        poll_until(lambda: ada.count_alive() == ben.count_alive() == 2)
+        cleo.process.send_signal(signal.SIGCONT)
+        poll_until(lambda: all("differ by hours" in member.log.read_text() for member in (ada, ben)))
+        if not release:
+            poll_until(lambda: all("synchronize the clocks" in member.log.read_text() for member in (ada, ben, cleo)))
+        clock.shift(0)
+        poll_until(lambda: ada.count_alive() == ben.count_alive() == cleo.count_alive() == 3)
 
 
 @pytest.mark.quick

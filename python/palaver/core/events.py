@@ -228,7 +228,7 @@ class IdentityConflict:
 
 @dataclass(frozen=True, slots=True)
 class Refused:
-    """A node was refused admission. Reported at most once a minute."""
+    """A node was refused admission, or a member's clock differs from this node's. Each is reported at most once a minute."""
 
     node_id: str
     why: str

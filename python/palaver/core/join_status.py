@@ -16,6 +16,9 @@ log = logging.getLogger(__name__)
 
 CREDENTIALS: Final = "give all members the same `cluster` and `secret`, or keys and tickets that admit each other"
 """Cure for a refusal, in the terms of `AsyncCluster`."""
+CLOCKS_DIFFER: Final = "its clock and the one here differ by more than 10 s"
+"""Reason in a `Refused` event that is only a warning: the node remains a member."""
+CLOCK_CURE: Final = "synchronize the clocks with NTP"
 SECRET_REFUSALS: Final = {
     "its ticket is not signed by a known authority": "it has another secret",
     "it has no ticket": "it has no secret",
@@ -33,12 +36,16 @@ def restate_for_secret(event: Event) -> Event:
     return event
 
 
+def _cure(reason: str, credentials: str = CREDENTIALS) -> str:
+    return CLOCK_CURE if "clock" in reason else credentials
+
+
 def explain_problem(problem: JoinProblem, *, advertise: str = "`advertise`", credentials: str = CREDENTIALS) -> str:
     """Return the cause of a problem and its cure. `advertise` names the setting, and `credentials` is the cure for a refusal."""
     seed, address = problem.seed, problem.address
     match problem.why:
         case "refused":
-            return f"the seed {seed} refuses {address}, because {problem.text}: {credentials}"
+            return f"the seed {seed} refuses {address}, because {problem.text}: {_cure(problem.text, credentials)}"
         case "address":
             return (
                 f"the seed {seed} receives datagrams from {problem.text}, but its answers to the announced address {address} "
@@ -93,7 +100,7 @@ class JoinStatus:
         if self._problems:
             return explain_problem(next(iter(self._problems.values())))
         if self._refusal:
-            return f"this member has refused a node, because {self._refusal}: {CREDENTIALS}"
+            return f"this member has refused a node, because {self._refusal}: {_cure(self._refusal)}"
         return "; ".join(["no seed has answered yet", *self._failed_lookups.values()])
 
     def record(self, event: Event) -> None:
@@ -121,10 +128,14 @@ class JoinStatus:
                     # A daemon, because a lookup cannot be cancelled and must not delay the end of the program.
                     threading.Thread(target=self._check_names, name="palaver-resolve", daemon=True).start()
             case Refused():
-                self._refusal = event.why
-                log.warning(
-                    "a cluster member refuses the node %s, because %s: %s", event.node_id, event.why, CREDENTIALS
-                )
+                self._record_refusal(event)
+
+    def _record_refusal(self, event: Refused) -> None:
+        if event.why == CLOCKS_DIFFER:
+            log.warning("the cluster member %s has another time (%s): %s", event.node_id, event.why, CLOCK_CURE)
+            return
+        self._refusal = event.why
+        log.warning("a cluster member refuses the node %s, because %s: %s", event.node_id, event.why, _cure(event.why))
 
     def _describe_effect(self, problem: JoinProblem) -> str:
         if problem.why == "cluster":

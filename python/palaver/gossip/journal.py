@@ -10,7 +10,7 @@ from typing import Any, Final
 from msgspec import Struct
 
 from palaver.core import events
-from palaver.core.join_status import explain_problem
+from palaver.core.join_status import CLOCKS_DIFFER, explain_problem
 
 MAX_ENTRIES: Final = 1_000
 """Number of recent cluster events that the journal keeps. Each takes about 500 bytes."""
@@ -81,7 +81,7 @@ def log_entries(event: events.Event) -> Iterator[LogEntry]:  # noqa: PLR0912
             yield logging.ERROR, "equivocation", message, {"member": node}
         case events.IdentityConflict():
             yield logging.ERROR, "identityConflict", "another process uses this node's key", {}
-        case events.Refused(node_id=node, why=why):
+        case events.Refused(node_id=node, why=why) if why != CLOCKS_DIFFER:  # the health issue `clock` covers that
             yield logging.WARNING, "refused", "a node was refused admission", {"member": node, "why": why}
         case events.Joined():
             yield logging.INFO, "joined", "found the cluster", {}

@@ -39,6 +39,9 @@ pub const KIND_BATCH: u8 = 0x08;
 /// Record type of the number of members that the sender expects to be reachable (8 bytes, little-endian). Never stored or forwarded.
 pub const KIND_EXPECTED_SIZE: u8 = 0x09;
 
+/// Record type of the sender's Unix time in an ack, in milliseconds (8 bytes, little-endian). Never stored or forwarded.
+pub const KIND_CLOCK: u8 = 0x0A;
+
 const HEAD: usize = 3;
 const STATUS: usize = 24;
 

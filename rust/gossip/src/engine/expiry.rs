@@ -21,15 +21,15 @@ pub(super) fn min_renewal_age(resign_interval: f64) -> f64 {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Tombstone {
     precedence: VersionedStatus,
-    /// Unix time at which the member was removed, in milliseconds.
-    removed_at: u64,
+    /// Unix time at which the member's last record has expired, in milliseconds. The local clock may be wrong at the removal.
+    expired_at: u64,
     since: Time,
 }
 
 impl Tombstone {
-    /// Return whether the tombstone invalidates a record: one of the same or an earlier incarnation, signed before the member's removal.
+    /// Return whether the tombstone invalidates a record: one of the same or an earlier incarnation, signed before `expired_at`.
     pub(super) fn covers(&self, contact: &VerifiedNodeRecord) -> bool {
-        self.precedence >= contact.precedence && contact.issued_at <= self.removed_at
+        self.precedence >= contact.precedence && contact.issued_at <= self.expired_at
     }
 }
 
@@ -43,10 +43,10 @@ impl Engine {
         self.renew_if_older(min_renewal_age(interval));
     }
 
-    /// Sign this node's record again if it is at least `age` seconds old.
+    /// Sign this node's record again if it is at least `age` seconds old, or dated in the future.
     fn renew_if_older(&mut self, age: f64) {
         let millis = self.clock.unix_millis.saturating_sub(self.own.contact.issued_at);
-        if !self.leaving.is_leaving() && millis as f64 >= age * 1000.0 {
+        if !self.leaving.is_leaving() && (millis as f64 >= age * 1000.0 || self.is_own_record_postdated()) {
             let _ = self.publish_record(self.incarnation(), Status::Alive); // cannot fail, because the same fields were signed before
         }
     }
@@ -56,7 +56,8 @@ impl Engine {
         let now = self.clock.now;
         self.renew_if_older(2.0 * self.config.resign_interval); // timers do not advance while a machine sleeps
         self.budget.sweep(now);
-        let is_expired = |id: &NodeId| self.contacts.get(id).is_none_or(|contact| self.is_expired(contact.issued_at));
+        self.sweep_clock_jumps();
+        let is_expired = |id: &NodeId| self.contacts.get(id).is_none_or(|contact| self.has_surely_expired(contact));
         let departed = self.proven_statuses().filter(|(_, status)| matches!(status, Status::Dead | Status::Left));
         let departed = departed.map(|(id, _)| id).chain(self.removable_unproven());
         let mut old: Vec<NodeId> = departed.filter(|id| *id != self.id && is_expired(id)).collect();
@@ -90,7 +91,7 @@ impl Engine {
         self.drop_suspicion(id);
         self.peers.remove(id);
         self.table.forget(id);
-        self.contacts.remove(id);
+        let issued_at = self.contacts.remove(id).map(|contact| contact.issued_at);
         self.certificates.remove(id);
         self.vitals.remove(id);
         self.flaps.forget(id);
@@ -102,8 +103,9 @@ impl Engine {
         self.incoming.forget(id);
         self.links.forget(id);
         if self.tombstones.len() < self.config.max_members {
-            let (removed_at, since) = (self.clock.unix_millis, self.clock.now);
-            self.tombstones.insert(*id, Tombstone { precedence, removed_at, since });
+            let lifetime = (self.config.record_age * 1000.0) as u64;
+            let expired_at = issued_at.map_or(self.clock.unix_millis, |issued_at| issued_at.saturating_add(lifetime));
+            self.tombstones.insert(*id, Tombstone { precedence, expired_at, since: self.clock.now });
         }
     }
 }

@@ -39,6 +39,7 @@ use super::sync::AntiEntropyState;
 use super::tags::TagStore;
 use super::timers::{EngineClock, Timer, Timers};
 use super::verdict::Verdicts;
+use super::wall_clock::WallClockMonitor;
 use super::{Ban, ClockReading, Command, Counters, Event, FailureCertificate, Input, LogRecord, Output};
 use crate::node_record::TagsField;
 use crate::rng::Rng;
@@ -55,6 +56,7 @@ pub struct Engine {
     pub(super) id: NodeId,
     pub(super) cluster: ClusterTag,
     pub(super) clock: EngineClock,
+    pub(super) wall_clock: WallClockMonitor,
     pub(super) rng: Rng,
     pub(super) timers: Timers,
     pub(super) signatures: SignatureChecker,
@@ -208,6 +210,7 @@ impl Engine {
             output: Output::default(),
             pending_log: Vec::new(),
             is_restoring: false,
+            wall_clock: WallClockMonitor::default(),
             timers: Timers::default(),
             config,
             identity,
@@ -281,6 +284,7 @@ impl Engine {
                 self.record_moved_heartbeats(&before);
             }
         }
+        self.detect_clock_jump(moment);
         self.reserve_incarnation(); // also reserves the first incarnation after the start
     }
 
@@ -393,8 +397,13 @@ impl Engine {
 
     /// Sign and gossip this node's record.
     pub(super) fn publish_record(&mut self, incarnation: u64, status: Status) -> Result<(), Error> {
+        // Members order records by incarnation and then by date, so only a new incarnation can have an earlier date.
+        let (incarnation, issued_at) = if self.is_own_record_postdated() {
+            (incarnation.max(self.incarnation() + 1), self.clock.unix_millis)
+        } else {
+            (incarnation, self.clock.unix_millis.max(self.own.contact.issued_at + 1))
+        };
         let precedence = VersionedStatus::new(incarnation, status)?;
-        let issued_at = self.clock.unix_millis.max(self.own.contact.issued_at + 1);
         let handshake_info = self.links.handshake_info(&self.config);
         let ends = if status == Status::Left { self.stream_ends() } else { None };
         let contact = self.identity.sign(precedence, issued_at, &handshake_info, &self.tags.published, ends)?;

@@ -90,6 +90,7 @@ mod tags;
 mod timers;
 mod verdict;
 mod view_merge;
+mod wall_clock;
 mod wire;
 
 pub use accusation::Accusation;

@@ -178,7 +178,7 @@ pub enum Event {
     Equivocation(Box<(NodeRecord, NodeRecord)>),
     /// Another process uses this node's key.
     IdentityConflict,
-    /// A node was not admitted. Reported at most once a minute.
+    /// A node was not admitted, or a member's clock differs from this node's. Each is reported at most once a minute.
     Refused {
         /// Id of the node that was refused admission.
         node: NodeId,

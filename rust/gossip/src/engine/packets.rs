@@ -47,7 +47,7 @@ const GREETING_BYTES: usize = 768;
 pub(super) const ANSWER_INTERVAL: f64 = 1.0;
 
 /// Minimum interval between reports of refused nodes, in seconds.
-const REFUSAL_REPORT_INTERVAL: f64 = 60.0;
+pub(super) const REFUSAL_REPORT_INTERVAL: f64 = 60.0;
 
 /// Time after the start during which packets are prefixed with this node's record, because members may not have it yet, in seconds.
 const RECORD_PROPAGATION: f64 = 10.0;
@@ -130,12 +130,7 @@ impl Engine {
             candidate => candidate?,
         };
         if contact.id == self.id {
-            let own = &self.own.contact;
-            let is_other_process = contact.exchange_key != own.exchange_key && contact.epoch >= own.epoch;
-            if is_other_process && self.clock.allows(&mut self.last_refusal_report, REFUSAL_REPORT_INTERVAL) {
-                self.output.events.push(Event::IdentityConflict);
-            }
-            return Err(Error::StaleHello);
+            return self.handle_own_introduction(&contact);
         }
         // If the node is known to have restarted, a replayed or relayed packet of its earlier epoch gets no answer.
         if let Err(error) = self.links.establish(&contact, self.cluster) {
@@ -167,6 +162,20 @@ impl Engine {
                 Err(error)
             }
         }
+    }
+
+    /// Handle a packet that starts with a record of this node's own key.
+    fn handle_own_introduction(&mut self, contact: &VerifiedNodeRecord) -> Result<(), Error> {
+        let own = &self.own.contact;
+        if contact.exchange_key != own.exchange_key && contact.epoch >= own.epoch {
+            if self.may_change_epoch() && self.is_misdated_predecessor(contact) {
+                return self.raise_epoch_above(contact);
+            }
+            if self.clock.allows(&mut self.last_refusal_report, REFUSAL_REPORT_INTERVAL) {
+                self.output.events.push(Event::IdentityConflict);
+            }
+        }
+        Err(Error::StaleHello)
     }
 
     fn parse_introduction<'a>(&self, bytes: &'a [u8]) -> Result<(u8, &'a [u8], &'a [u8]), Error> {

@@ -342,7 +342,8 @@ impl Engine {
         if self.leaving.has_stopped {
             return Ok(());
         }
-        let records = self.piggybacked_records(sender, PING);
+        let mut records = self.piggybacked_records(sender, PING);
+        self.write_clock_sample(&mut records, self.record_space(PING));
         let ack = Message::Ack(self.ping_payload(ping.nonce, &records));
         self.send_as(sender, &ack, transport, false);
         self.compare_roots(sender, ping.root);
@@ -369,6 +370,7 @@ impl Engine {
             return Ok(());
         }
         let Some(probe) = self.probes.running.remove(&ack.nonce) else { return Ok(()) };
+        self.compare_clocks(sender, ack.records, probe.started_at);
         if probe.target == *sender && !probe.is_indirect && transport == Transport::Udp {
             self.round_trips.record(self.zone_hash(sender), self.clock.now.since(probe.started_at));
         }

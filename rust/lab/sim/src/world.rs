@@ -174,7 +174,8 @@ impl World {
         let starts = u64::from(place.starts);
         let incarnation = first_incarnation(place.disk.ceiling, moment.unix_millis / 1000)?;
         let mut secret = place.key;
-        secret[..8].copy_from_slice(&(self.seed ^ (node as u64) << 32 ^ starts).to_le_bytes());
+        // X25519 ignores the lowest three bits.
+        secret[..8].copy_from_slice(&(self.seed ^ (node as u64) << 32 ^ starts << 3).to_le_bytes());
         let identity = Identity {
             keys: KeyManager::from_seed(&place.key),
             name: format!("node-{node}"),

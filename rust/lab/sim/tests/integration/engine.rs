@@ -121,5 +121,5 @@ fn simulation_is_deterministic_per_seed() {
 /// A change of these numbers means that the content or the time of packets has changed. The commit message must say so.
 #[test]
 fn a_seeded_simulation_matches_its_known_fingerprint() {
-    assert_eq!(history(1, PacketEncryption::Pairwise), (1_708_893_045_762_439_761, 14_779_050_277_861_052_451, 1_377));
+    assert_eq!(history(1, PacketEncryption::Pairwise), (14_277_023_785_488_787_247, 16_703_609_339_064_027_147, 1_377));
 }

@@ -6,6 +6,7 @@ mod anti_entropy;
 mod attacks;
 mod bans;
 mod broadcasts;
+mod clock_jumps;
 mod disposable;
 mod engine;
 mod flaps;
