@@ -176,6 +176,73 @@ def test_a_wrong_clock_is_logged_and_its_member_returns_after_the_correction(
         poll_until(lambda: ada.count_alive() == ben.count_alive() == cleo.count_alive() == 3)
 
 
+def start_holder(process: MemberProcess, *seeds: str, bind: str = "127.0.0.1:0") -> str:
+    """Start a member without saved state as `holder`, open its map as `shared`, and return its address."""
+    address = process.evaluate(f"(holder := BlockingCluster({bind!r}, seeds={seeds}, join_timeout=None)).address")
+    process.evaluate(f"len(shared := holder.shared_map({TIMEOUT_SECONDS}))")
+    return address
+
+
+def write_and_flush(process: MemberProcess, value: bytes) -> None:
+    assert process.evaluate(f"shared.set('key', {value}) or holder.flush({TIMEOUT_SECONDS})") == []
+
+
+def test_a_rolling_restart_keeps_the_map_and_the_last_holder_reports_its_loss(python: Path, tmp_path: Path) -> None:
+    with ExitStack() as stack:
+        ada, ben = (MemberProcess(stack, python, tmp_path / name) for name in ("ada", "ben"))
+        seed = start_holder(ada)
+        start_holder(ben, seed)
+        ada.evaluate("[shared.set(str(key), b'') for key in range(1_000)]")
+        for process, seeds, bind in ((ada, [], seed), (ben, [seed], "127.0.0.1:0")):
+            assert process.evaluate("holder.leave(None)")
+            start_holder(process, *seeds, bind=bind)
+            assert process.evaluate("len(shared)") == 1_000
+        assert [process.evaluate("holder.leave(None)") for process in (ada, ben)] == [True, False]
+
+
+def test_a_write_after_a_lone_restart_replaces_one_from_a_year_ahead(python: Path, tmp_path: Path) -> None:
+    clock = MovableClock(tmp_path)
+    with ExitStack() as stack:
+        ada = MemberProcess(stack, python, tmp_path / "ada")
+        ben = MemberProcess(stack, python, tmp_path / "ben", **clock.environment)
+        start_holder(ben, seed := start_holder(ada))
+        clock.shift(365 * DAY)
+        ben.evaluate("shared.set('key', b'wrong clock')")
+        clock.shift(0)
+        poll_until(lambda: ada.evaluate("shared.get('key')") == b"wrong clock")
+        ben.evaluate("holder.leave()")
+        ben = MemberProcess(stack, python, tmp_path / "restarted")
+        start_holder(ben)
+        write_and_flush(ben, b"later")
+        ben.evaluate(f"holder.driver.join([{seed!r}])")
+        poll_until(lambda: ada.evaluate("shared['key']") == ben.evaluate("shared['key']") == b"later")
+
+
+@pytest.mark.timeout(BUILD_SECONDS)
+def test_a_holder_of_release_0_7_converges_despite_wrong_clocks_and_inherits_the_map(
+    python: Path, tmp_path: Path
+) -> None:
+    if reason := missing_history():
+        pytest.skip(reason)
+    clock = MovableClock(tmp_path)
+    with ExitStack() as stack:
+        earlier = MemberProcess(stack, earlier_python(RELEASE_0_7), tmp_path / "earlier")
+        current = MemberProcess(stack, python, tmp_path / "current", **clock.environment)
+        start_holder(current, seed := start_holder(earlier))
+        for shift in (3_600, -3_600, 0):
+            clock.shift(shift)
+            for writer, reader, value in ((current, earlier, b"current"), (earlier, current, b"earlier")):
+                write_and_flush(writer, value)
+                assert reader.evaluate("shared['key']") == value
+        assert current.evaluate("holder.leave(None)")
+        assert earlier.evaluate("holder.driver.counters()['refused']") == 0
+        start_holder(current, seed)
+        clock.shift(365 * DAY)
+        with pytest.raises(AssertionError, match="ArgumentError: this member's clock is hours ahead"):
+            write_and_flush(current, b"refused")
+        assert earlier.evaluate("shared['key']") == b"earlier"
+
+
 @pytest.mark.quick
 def test_the_bindings_name_python_modules_only_through_their_package() -> None:
     """A literal `palaver.core.events` would fail in palaver-core: write `module_name!("events")`."""

@@ -759,6 +759,9 @@ class MapReplica:
     def has_lost_source(self) -> bool:
         """Whether the loading has ended because all holders were lost before the copy was complete."""
     @property
+    def was_last_copy(self) -> bool:
+        """Whether the member's departure was incomplete only because no other holder remained."""
+    @property
     def has_overflowed(self) -> bool:
         """Whether an entry of another member has ever been refused for lack of room."""
     def __len__(self) -> int: ...
@@ -989,8 +992,8 @@ class ClusterDriver:
         Wait at most ``timeout`` seconds, of which the flush leaves 40 % and at most two for the announcement. With 0, return
         immediately, and leave within the engine's ``leave_timeout``. ``reply`` and ``refuse`` work until the flush ends.
 
-        Return whether the node has stopped, and all remaining members have acknowledged its messages. ``Stopped`` follows in
-        any case.
+        Return whether the node has stopped, and all remaining members have acknowledged its messages. An open shared map must
+        also have been handed over. ``Stopped`` follows in any case.
         """
     def close(self) -> None:
         """Stop the node without flushing or leaving, and wait until its files and sockets are closed. Idempotent."""

@@ -202,6 +202,7 @@ class AsyncCluster:
         self._flushes: dict[int, asyncio.Future[Flushed]] = {}
         self._handlers = TaskSet()
         self._map: SharedMap | None = None
+        self._has_lost_only_map = False
 
     async def __aenter__(self) -> Self:
         """Start the member, and wait until it has joined and all members send to it. Raise what `ClusterDriver.start` raises."""
@@ -254,12 +255,19 @@ class AsyncCluster:
 
     async def __aexit__(self, *_: object) -> None:
         if not await self.leave():
-            log.warning(INCOMPLETE_DEPARTURE)
+            self._log_incomplete_departure(log)
+
+    def _log_incomplete_departure(self, logger: logging.Logger) -> None:
+        if self._has_lost_only_map:  # every shutdown of a whole cluster ends in this way
+            logger.info("the last holder of the shared map has left, so the map's entries are lost")
+        else:
+            logger.warning(INCOMPLETE_DEPARTURE + ("" if self._map is None else ", or its shared map was handed over"))
 
     async def leave(self, timeout: float | None = 5.0) -> bool:  # noqa: ASYNC109 - a timeout is no error here
         """Refuse new requests, finish the open ones, flush, leave the cluster and stop.
 
-        Return False if a request handler had to be cancelled, or a member has not acknowledged a message in time.
+        Return False if a request handler had to be cancelled, or a member has not acknowledged a message in time. A holder of a
+        shared map with entries also returns False unless another holder has the whole map, or none was ever known.
         """
         self._check_started()
         self._is_leaving = True
@@ -270,6 +278,7 @@ class AsyncCluster:
             has_answered = await self._wait_for_handlers(timeout)
             remaining = max(deadline - loop.time(), min(timeout, DEPARTURE_SECONDS))
             has_delivered = await _call_in_thread(self._driver.leave, remaining)
+            self._has_lost_only_map = has_answered and self._map is not None and self._map._replica.was_last_copy
             return has_answered and has_delivered and not self._has_conflict
         finally:
             self._close()
@@ -364,12 +373,13 @@ class AsyncCluster:
         """Return the cluster's map. The first call of each start makes this member replicate the map, and waits for a copy.
 
         Raise TimeoutError if the copy has not arrived in time. The member keeps trying, so a later call can succeed.
+        The loss of the last holder during the copy also raises TimeoutError, and later calls return what has arrived.
         """
         await self._slice.share()
         self._check_running()
         if self._map is None:
             self._map = SharedMap(MapReplica(self._driver))
-        shared = self._map
+        shared, accepts_loss = self._map, self._map._has_reported_loss
         try:
             async with timeout_after(timeout):
                 while not shared._replica.is_loaded:
@@ -378,7 +388,12 @@ class AsyncCluster:
         except TimeoutError:
             cause = "a living member has not answered, or is still sending" if self.has_joined else self._join.explain()
             raise TimeoutError(f"the shared map has not been loaded: {cause}") from None
-        shared._warn_if_incomplete()
+        if shared._replica.has_lost_source and not accepts_loss:
+            shared._has_reported_loss = True
+            raise TimeoutError(
+                "the shared map may lack entries: its last holder has stopped or become unreachable during the copy; "
+                "call `shared_map()` again to continue with the entries that have arrived"
+            )
         return shared
 
     # --- sending ---

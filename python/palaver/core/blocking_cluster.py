@@ -17,7 +17,7 @@ from queue import SimpleQueue
 from typing import Any, Final, Self, TypeVar, Unpack
 
 from palaver.core._native import ClusterDriver, KeyManager
-from palaver.core.async_cluster import INCOMPLETE_DEPARTURE, AsyncCluster, ClusterOptions, Key, Payload, run_call
+from palaver.core.async_cluster import AsyncCluster, ClusterOptions, Key, Payload, run_call
 from palaver.core.errors import ArgumentError, CapacityError, RequestError, StoppedError
 from palaver.core.events import Event, Member, Stopped
 from palaver.core.shared_map import SharedMap
@@ -121,8 +121,8 @@ class BlockingCluster:
         return self
 
     def __exit__(self, *_: object) -> None:
-        if not self.leave():
-            log.warning(INCOMPLETE_DEPARTURE)
+        if not self.leave() and (thread := self._current_thread()):
+            thread.cluster._log_incomplete_departure(log)
 
     def _current_thread(self) -> _MemberThread | None:
         """Return the thread of the latest start in this process, unless that start has failed."""
@@ -374,7 +374,9 @@ class _MemberThread(threading.Thread):
             return True
         finally:
             is_serving = self._serving.cancel()
-        return is_complete and not (is_serving and self._on_event is not None)
+        if is_serving and self._on_event is not None:
+            is_complete = self.cluster._has_lost_only_map = False
+        return is_complete
 
 
 async def _next_item(iterator: AsyncIterator[T]) -> T | None:
@@ -477,7 +479,7 @@ def _leave_at_exit(**_: object) -> None:
         _process.is_exiting = True
     for thread in list(_process.threads):
         if not thread.leave(EXIT_SECONDS):
-            log.warning(INCOMPLETE_DEPARTURE)
+            thread.cluster._log_incomplete_departure(log)
 
 
 def _forget_parent() -> None:

@@ -33,7 +33,7 @@ class SharedMap(Mapping[str, bytes]):
         self._replica = replica
         self._loop_thread = threading.current_thread()
         self._wakers: set[Callable[[], object]] = set()
-        self._has_logged_overflow = self._has_logged_loss = False
+        self._has_logged_overflow = self._has_reported_loss = False
         self._has_stopped = False
         self._failure: str | None = None
 
@@ -78,13 +78,6 @@ class SharedMap(Mapping[str, bytes]):
         if not self._has_logged_overflow and self._replica.has_overflowed:
             self._has_logged_overflow = True
             log.error("the shared map has four times its maximum size: its copies differ until keys are deleted")
-
-    def _warn_if_incomplete(self) -> None:
-        if not self._has_logged_loss and self._replica.has_lost_source:
-            self._has_logged_loss = True
-            log.warning(
-                "the shared map may lack entries: its last holder has stopped or become unreachable during the copy"
-            )
 
     def _stop(self, failure: str | None) -> None:
         """End the iterators. `failure` is the reason if the program has not called `leave`."""

@@ -17,6 +17,7 @@ pub enum Error {
     Priority,
     Incarnation,
     UnixTime,
+    LastTimestamp,
     NoIncarnation,
     Time(f64),
     Full { what: &'static str, limit: usize },
@@ -87,6 +88,7 @@ impl fmt::Display for Error {
                 "an incarnation must be a whole number from 0 to 2^61 - 1, and the last one allows only the status alive or banned"
             ),
             Self::UnixTime => write!(f, "a Unix time must be at most 2^45 - 1 seconds"),
+            Self::LastTimestamp => write!(f, "a member with a wrong clock has used up the timestamps of this key"),
             Self::NoIncarnation => write!(
                 f,
                 "the last incarnation, 2^61 - 1, is already reserved: use a new key, which gives a new node id"

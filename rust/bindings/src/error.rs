@@ -41,9 +41,11 @@ impl From<Error> for CoreException {
             Error::Decode(_) => DecodeError::new_err(message),
             Error::Stopped => StoppedError::new_err(message),
             Error::Signature | Error::NoLink | Error::StaleHello => SignatureError::new_err(message),
-            Error::Full { .. } | Error::Backlog | Error::Memory { .. } | Error::NoIncarnation => {
-                CapacityError::new_err(message)
-            }
+            Error::Full { .. }
+            | Error::Backlog
+            | Error::Memory { .. }
+            | Error::NoIncarnation
+            | Error::LastTimestamp => CapacityError::new_err(message),
             _ => ArgumentError::new_err(message),
         })
     }

@@ -113,6 +113,7 @@ pub struct Driver {
     thread: Mutex<Option<JoinHandle<()>>>,
     bound: SocketAddr,
     advertised: SocketAddr,
+    has_fixed_address: bool,
     /// Id of the next request. It begins at random, so that a late reply to an earlier process matches no request.
     next_request: AtomicU64,
 }
@@ -137,6 +138,7 @@ impl Driver {
             }
         };
         let sockets = sockets::bind(settings.bind)?;
+        let has_fixed_address = settings.bind.port() != 0 || settings.advertise.is_some();
         let bound = sockets.address;
         let advertised = settings.advertise.unwrap_or(bound);
         let identity = Identity {
@@ -180,7 +182,16 @@ impl Driver {
         };
         let thread = std::thread::Builder::new().name("palaver-gossip".to_owned());
         let thread = thread.spawn(run).map_err(StartError::System)?;
-        Ok(Self { shared, jobs, waker, thread: Mutex::new(Some(thread)), bound, advertised, next_request })
+        Ok(Self {
+            shared,
+            jobs,
+            waker,
+            thread: Mutex::new(Some(thread)),
+            bound,
+            advertised,
+            has_fixed_address,
+            next_request,
+        })
     }
 
     /// Return whether this process is a fork of the one that started the node. The thread then belongs to the parent, and
@@ -243,7 +254,7 @@ impl Driver {
 
     /// Begin to replicate the shared map. From now on, [`Self::fd`] is also readable after [`palaver_gossip::MapReplica::take_notice`].
     pub fn open_map(&self) -> Result<Result<(), Error>, NodeStopped> {
-        self.command(Command::OpenMap(self.map().clone()))
+        self.command(Command::OpenMap { replica: self.map().clone(), has_fixed_address: self.has_fixed_address })
     }
 
     /// Return this node's copy of the shared map, for reading.
@@ -255,7 +266,7 @@ impl Driver {
     pub fn write_map(&self, key: &str, value: Option<&[u8]>) -> Result<(), Error> {
         let mut replica = self.map().lock();
         let was_woken = replica.needs_push();
-        replica.write(key, value, clock::unix_micros())?;
+        replica.write(key, value, clock::map_time())?;
         let (needs_push, has_notice) = (replica.needs_push(), replica.take_notice());
         drop(replica);
         self.wake_if(needs_push && !was_woken);

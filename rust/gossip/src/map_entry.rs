@@ -31,6 +31,14 @@ pub(crate) fn hash_key(key: &str) -> KeyHash {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct MapEntry(Arc<[u8]>);
 
+/// Entries of one message.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct MapBatch {
+    pub(crate) entries: Vec<MapEntry>,
+    /// Age of each entry in milliseconds. Empty unless a timestamp is from the future.
+    pub(crate) ages: Vec<u64>,
+}
+
 impl MapEntry {
     /// Maximum size of a key, in bytes.
     pub const MAX_KEY: usize = 1 << 10;
@@ -82,6 +90,10 @@ impl MapEntry {
 
     pub(crate) fn timestamp(&self) -> u64 {
         u64::from_be_bytes(*self.0.first_chunk().expect("an entry has a header"))
+    }
+
+    pub(crate) fn with_timestamp(&self, timestamp: u64) -> Self {
+        Self([&timestamp.to_be_bytes(), &self.0[8..]].concat().into())
     }
 
     fn key_length(&self) -> usize {

@@ -9,11 +9,14 @@ use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::Error;
-use crate::map_entry::{KeyHash, MapEntry, hash_key};
+use crate::map_clock::{MapClock, MapTime, WriteTime, timestamp_after};
+use crate::map_entry::{KeyHash, MapBatch, MapEntry, hash_key};
 
 pub(crate) const BUCKETS: usize = 256;
 /// Number of newest tombstones that each bucket keeps. All buckets together have room for deleting a full map twice.
 const BUCKET_TOMBSTONES: usize = 2 * MapReplica::MAX_KEYS / BUCKETS;
+/// Number of tombstones in a bucket that may have later timestamps than a new local one. With more, the new one would be evicted too soon.
+const MAX_LATER_TOMBSTONES: usize = BUCKET_TOMBSTONES / 8;
 /// Sustained rate of local deletions per second, at which a tombstone has a minute to spread before newer ones displace it.
 const DELETION_RATE: f64 = 2_000.0;
 /// Factor by which merges may exceed the limits of local writes, because several members can fill the map at the same time.
@@ -27,10 +30,13 @@ fn bucket_of(hash: KeyHash) -> usize {
 }
 
 #[derive(Debug)]
-struct Slot {
-    entry: MapEntry,
+pub(crate) struct Slot {
+    pub(crate) entry: MapEntry,
     /// Share of this key in the digests. For an unpublished write, this is still the share of the previous entry.
-    fingerprint: u64,
+    pub(crate) fingerprint: u64,
+    pub(crate) written: WriteTime,
+    /// Whether this replica has written the entry, so that `written` is exact.
+    is_local: bool,
     is_unpublished: bool,
 }
 
@@ -88,8 +94,7 @@ pub struct MapReplica {
     root: u64,
     keys: usize,
     bytes: usize,
-    /// Greatest timestamp of any entry so far.
-    clock: u64,
+    clock: MapClock,
     unpublished: Vec<KeyHash>,
     /// Number of local deletions beyond [`DELETION_RATE`].
     recent_deletions: usize,
@@ -100,6 +105,9 @@ pub struct MapReplica {
     is_loaded: bool,
     has_lost_source: bool,
     is_closed: bool,
+    pub(crate) was_last_copy: bool,
+    /// Latest wall clock time for local writes, in Unix microseconds.
+    pub(crate) max_write_time: u64,
     /// Whether the engine will look for unpublished writes without a command.
     pub(crate) is_push_scheduled: bool,
 }
@@ -116,7 +124,7 @@ impl MapReplica {
             root: 0,
             keys: 0,
             bytes: 0,
-            clock: 0,
+            clock: MapClock::default(),
             unpublished: Vec::new(),
             recent_deletions: 0,
             readers: BTreeMap::new(),
@@ -126,17 +134,19 @@ impl MapReplica {
             is_loaded: false,
             has_lost_source: false,
             is_closed: false,
+            was_last_copy: false,
+            max_write_time: u64::MAX,
             is_push_scheduled: false,
         }
     }
 
     /// Return the entry of a key that has a value.
     pub fn get(&self, key: &str) -> Option<MapEntry> {
-        self.entry(hash_key(key)).filter(|entry| !entry.is_tombstone()).cloned()
+        self.slot(hash_key(key)).map(|slot| &slot.entry).filter(|entry| !entry.is_tombstone()).cloned()
     }
 
-    fn entry(&self, hash: KeyHash) -> Option<&MapEntry> {
-        self.buckets[bucket_of(hash)].slots.get(&hash).map(|slot| &slot.entry)
+    fn slot(&self, hash: KeyHash) -> Option<&Slot> {
+        self.buckets[bucket_of(hash)].slots.get(&hash)
     }
 
     /// Return all entries that have a value, in the order of their keys' hashes.
@@ -150,35 +160,68 @@ impl MapReplica {
         self.keys
     }
 
-    /// Set a key, or delete the key if there is no value. The write wins over all entries that this replica has seen.
-    pub fn write(&mut self, key: &str, value: Option<&[u8]>, unix_micros: u64) -> Result<(), Error> {
+    /// Set a key, or delete the key if there is no value. The write replaces the entry that this replica has, whatever its timestamp.
+    pub fn write(&mut self, key: &str, value: Option<&[u8]>, time: MapTime) -> Result<(), Error> {
         if self.is_closed {
             return Err(Error::Stopped);
         }
-        let entry = MapEntry::new(unix_micros.max(self.clock.saturating_add(1)), key, value)?;
-        let hash = entry.key_hash();
-        self.check_room(self.entry(hash), &entry, 1)?;
+        if time.unix_micros > self.max_write_time {
+            let what = "this member's clock is hours ahead of the holders of release 0.7: its Unix time";
+            let [max, got] = [self.max_write_time, time.unix_micros].map(|micros| (micros / 1_000_000) as f64);
+            return Err(Error::OutOfRange { what, min: 0.0, max, got });
+        }
+        self.clock.set(time);
+        let hash = hash_key(key);
+        let stored = self.slot(hash);
+        let timestamp = self.next_timestamp(hash, stored, value.is_none()).ok_or(Error::LastTimestamp)?;
+        let entry = MapEntry::new(timestamp, key, value)?;
+        self.check_room(stored, &entry, 1)?;
         if entry.is_tombstone() {
             if self.recent_deletions >= Self::MAX_KEYS {
                 return Err(Error::Full { what: "shared map's list of recent deletions", limit: Self::MAX_KEYS });
             }
             self.recent_deletions += 1;
         }
-        self.store(hash, entry, true);
+        self.store(hash, entry, self.clock.ago(0), true);
         Ok(())
     }
 
-    /// Merge the entries of another member.
-    pub(crate) fn merge(&mut self, entries: Vec<MapEntry>) -> MergeOutcome {
+    /// Return the timestamp for a local write, or None if the write would need one beyond the last.
+    fn next_timestamp(&self, hash: KeyHash, stored: Option<&Slot>, is_deletion: bool) -> Option<u64> {
+        let lowest =
+            stored.map_or(Some(0), |slot| timestamp_after(slot.entry.timestamp(), self.clock.age(slot.written)))?;
+        let timestamp = lowest.max(self.clock.next_timestamp());
+        let tombstones = &self.buckets[bucket_of(hash)].tombstones;
+        if is_deletion && tombstones.range((timestamp, 0)..).nth(MAX_LATER_TOMBSTONES).is_some() {
+            return timestamp_after(tombstones.last()?.0, 0);
+        }
+        Some(timestamp)
+    }
+
+    /// Return a local write with a timestamp above that of a rival entry, if the rival's age proves that the local write is the later one.
+    fn restamp(&self, slot: &Slot, rival: &MapEntry, age: u64) -> Option<MapEntry> {
+        let delay = self.clock.delay_after(slot.written, age).filter(|_| slot.is_local)?;
+        Some(slot.entry.with_timestamp(timestamp_after(rival.timestamp(), delay)?))
+    }
+
+    /// Merge the entries of another member. Local writes may need a push afterwards.
+    pub(crate) fn merge(&mut self, batch: MapBatch, time: MapTime) -> MergeOutcome {
+        self.clock.set(time);
         let (root, mut has_overflowed) = (self.root, false);
-        for entry in entries {
-            let hash = entry.key_hash();
-            let stored = self.entry(hash);
-            if stored.is_some_and(|stored| *stored >= entry) {
+        for (index, entry) in batch.entries.into_iter().enumerate() {
+            let (hash, age) = (entry.key_hash(), batch.ages.get(index).copied());
+            let stored = self.slot(hash);
+            if stored.is_some_and(|stored| stored.entry >= entry) {
+                continue;
+            }
+            if let (Some(slot), Some(age)) = (stored, age)
+                && let Some(own) = self.restamp(slot, &entry, age)
+            {
+                self.store(hash, own, slot.written, true);
                 continue;
             }
             match self.check_room(stored, &entry, MERGE_HEADROOM) {
-                Ok(()) => self.store(hash, entry, false),
+                Ok(()) => self.store(hash, entry, self.clock.ago(age.unwrap_or(0)), false),
                 Err(_) => has_overflowed = true,
             }
         }
@@ -187,7 +230,8 @@ impl MapReplica {
     }
 
     /// Refuse an entry that makes the map grow beyond `factor` times a limit.
-    fn check_room(&self, stored: Option<&MapEntry>, entry: &MapEntry, factor: usize) -> Result<(), Error> {
+    fn check_room(&self, stored: Option<&Slot>, entry: &MapEntry, factor: usize) -> Result<(), Error> {
+        let stored = stored.map(|slot| &slot.entry);
         let is_new_key = !entry.is_tombstone() && stored.is_none_or(MapEntry::is_tombstone);
         if is_new_key && self.keys >= factor * Self::MAX_KEYS {
             return Err(Error::Full { what: "shared map's table of keys", limit: Self::MAX_KEYS });
@@ -199,13 +243,14 @@ impl MapReplica {
         Ok(())
     }
 
-    fn store(&mut self, hash: KeyHash, entry: MapEntry, is_local: bool) {
-        self.clock = self.clock.max(entry.timestamp());
+    fn store(&mut self, hash: KeyHash, entry: MapEntry, written: WriteTime, is_local: bool) {
+        self.clock.observe(entry.timestamp());
         let bucket = &mut self.buckets[bucket_of(hash)];
         let mut previous = None;
         let slot = (bucket.slots.entry(hash))
             .and_modify(|slot| previous = Some(replace(&mut slot.entry, entry.clone())))
-            .or_insert_with(|| Slot { entry: entry.clone(), fingerprint: 0, is_unpublished: false });
+            .or_insert_with(|| Slot { entry: entry.clone(), fingerprint: 0, written, is_local, is_unpublished: false });
+        (slot.written, slot.is_local) = (written, is_local);
         let mut difference = 0;
         if !is_local {
             difference = slot.refresh_fingerprint();
@@ -237,16 +282,26 @@ impl MapReplica {
     }
 
     /// Add the local writes since the previous call to the digests, and return the latest entry of each written key.
-    pub(crate) fn publish(&mut self) -> Vec<MapEntry> {
+    pub(crate) fn publish(&mut self, time: MapTime) -> MapBatch {
         let mut entries = Vec::with_capacity(self.unpublished.len());
         for hash in take(&mut self.unpublished) {
             let Some(slot) = self.buckets[bucket_of(hash)].slots.get_mut(&hash) else { continue };
             slot.is_unpublished = false;
-            entries.push(slot.entry.clone());
+            entries.push((slot.entry.clone(), slot.written));
             let difference = slot.refresh_fingerprint();
             self.add_to_digests(hash, difference);
         }
-        entries
+        self.batch(entries, time)
+    }
+
+    /// Prepare entries for a message. Ages are included only if a timestamp is from the future.
+    pub(crate) fn batch(&mut self, entries: Vec<(MapEntry, WriteTime)>, time: MapTime) -> MapBatch {
+        self.clock.set(time);
+        let ages = entries.iter().map(|(_, written)| self.clock.age(*written));
+        let needs_ages =
+            entries.iter().zip(ages.clone()).any(|((entry, _), age)| self.clock.is_from_future(entry.timestamp(), age));
+        let ages = if needs_ages { ages.collect() } else { Vec::new() };
+        MapBatch { entries: entries.into_iter().map(|(entry, _)| entry).collect(), ages }
     }
 
     /// Allow further local deletions, because `seconds` have passed.
@@ -272,16 +327,16 @@ impl MapReplica {
         differing
     }
 
-    /// Iterate in ascending order over the key hashes of some buckets within a non-empty range, with their fingerprints and entries.
+    /// Iterate in ascending order over the key hashes of some buckets within a non-empty range, with their slots.
     pub(crate) fn scan(
         &self,
         buckets: BucketSet,
         range: RangeInclusive<KeyHash>,
-    ) -> impl Iterator<Item = (KeyHash, u64, &MapEntry)> {
+    ) -> impl Iterator<Item = (KeyHash, &Slot)> {
         (bucket_of(*range.start())..=bucket_of(*range.end()))
             .filter(move |index| buckets[index / 8] & 1 << (index % 8) != 0)
             .flat_map(move |index| self.buckets[index].slots.range(range.clone()))
-            .map(|(hash, slot)| (*hash, slot.fingerprint, &slot.entry))
+            .map(|(hash, slot)| (*hash, slot))
     }
 
     /// Register a reader of changes, which begin with all current entries. Return the reader's id.
@@ -337,6 +392,11 @@ impl MapReplica {
     /// Return whether the loading has ended because all holders were lost before the copy was complete.
     pub fn has_lost_source(&self) -> bool {
         self.has_lost_source
+    }
+
+    /// Return whether the member's departure was incomplete only because no other holder remained.
+    pub fn was_last_copy(&self) -> bool {
+        self.was_last_copy
     }
 
     pub(crate) fn finish_loading(&mut self, has_lost_source: bool) {

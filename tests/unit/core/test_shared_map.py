@@ -25,6 +25,7 @@ from palaver.core import (
     SharedMap,
     StoppedError,
 )
+from palaver.core._native import MapReplica
 
 Join = Callable[..., Awaitable[tuple[AsyncCluster, SharedMap]]]
 LARGEST = bytes(64 << 10)
@@ -59,9 +60,12 @@ async def join() -> AsyncIterator[Join]:
         yield start
 
 
-def test_the_first_program_of_the_manual_prints_its_entry(capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_first_program_of_the_manual_prints_its_entry(
+    capsys: pytest.CaptureFixture[str], caplog: pytest.LogCaptureFixture
+) -> None:
     exec(code_blocks("docs/shared-map.md", "python")[0], {})
     assert capsys.readouterr().out == "colour b'green'\n"
+    assert "WARNING" not in caplog.text
 
 
 async def test_a_new_member_reads_the_whole_map_at_once_and_flush_delivers_its_writes(join: Join) -> None:
@@ -107,6 +111,21 @@ async def test_a_member_that_has_not_joined_gets_an_error_instead_of_an_empty_ma
         opening = asyncio.create_task(member.shared_map(None))
     with pytest.raises(StoppedError):
         await opening
+
+
+@pytest.mark.release
+async def test_the_loss_of_the_last_holder_during_a_copy_raises_before_the_rest_is_returned(join: Join) -> None:
+    ada, first = await join()
+    for key in range(255):
+        first.set(str(key), LARGEST)
+    async with AsyncCluster(seeds=[ada.address]) as ben:
+        replica = MapReplica(ben.driver)
+        while not len(replica):  # any pause could outlast the copy
+            pass
+        ada.driver.close()
+        with pytest.raises(TimeoutError, match="may lack entries"):
+            await ben.shared_map(None)
+        assert 0 < len(await ben.shared_map()) < 255
 
 
 async def test_a_waiting_reader_gets_own_and_remote_changes_also_after_a_cancelled_wait(join: Join) -> None:

@@ -52,6 +52,11 @@ impl MapReplica {
         self.with(|replica| replica.has_lost_source())
     }
 
+    #[getter]
+    fn was_last_copy(&self) -> CoreResult<bool> {
+        self.with(|replica| replica.was_last_copy())
+    }
+
     fn __len__(&self) -> CoreResult<usize> {
         self.with(|replica| replica.key_count())
     }

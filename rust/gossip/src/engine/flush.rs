@@ -26,7 +26,7 @@ impl Engine {
     /// Begin a flush that ends after at most `timeout` seconds, or after `join_timeout` while no seed has answered.
     pub(super) fn flush(&mut self, id: Option<u64>, timeout: f64, join_timeout: f64) {
         let (deadline, join_deadline) = (self.clock.after(timeout), self.clock.after(join_timeout));
-        let (ends, map_pushes) = (self.close_batches(), self.flush_map());
+        let (ends, map_pushes) = (self.close_batches(), self.flush_map(id.is_none()));
         self.flushes.push(PendingFlush { id, deadline, join_deadline, ends, map_pushes });
         self.complete_flushes();
         if self.flushes.last().is_some_and(|flush| flush.id == id) {
@@ -74,8 +74,9 @@ impl Engine {
             let has_broadcasts = flush.ends.iter().any(|(key, _)| key.0.is_broadcast());
             let awaits_join = self.awaits_join() && has_broadcasts;
             let soon = self.clock.after(1e-5);
-            let is_waiting =
-                (awaits_join && soon < flush.join_deadline) || self.debtors(&flush).any(|id| self.is_awaited(&id));
+            let is_waiting = (awaits_join && soon < flush.join_deadline)
+                || self.debtors(&flush).any(|id| self.is_awaited(&id))
+                || (flush.id.is_none() && self.awaits_map_handover());
             if is_waiting && soon < flush.deadline {
                 self.flushes.push(flush);
                 continue;
@@ -95,7 +96,9 @@ impl Engine {
                     // Members of release 0.2 never acknowledge, and a member that has left expects nothing more.
                     let counts =
                         |id: &NodeId| !self.outgoing.earlier_members.contains(id) && !self.has_status(id, Status::Left);
-                    self.announce_departure(!awaits_join && !unconfirmed.iter().any(counts));
+                    self.announce_departure(
+                        !awaits_join && !unconfirmed.iter().any(counts) && self.finish_map_handover(),
+                    );
                 }
             }
         }

@@ -309,6 +309,7 @@ impl Engine {
         self.record_flap(Evidence::Proven, id, before, status);
         if status == Status::Left && before.is_some_and(|before| before < Status::Dead) {
             self.watch_vacant_seed(id);
+            self.record_holder_departure(id);
             self.replace_departed_seed();
         }
         self.update_cursors(id);

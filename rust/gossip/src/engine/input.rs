@@ -106,7 +106,12 @@ pub enum Command {
     /// Replace this node's tags.
     SetTags(super::Tags),
     /// Replicate the shared map in this replica. No effect if the map is open already.
-    OpenMap(MapHandle),
+    OpenMap {
+        /// Replica that the application reads and writes.
+        replica: MapHandle,
+        /// Whether an earlier process may have had this node's address, so that holders may be searching for this node.
+        has_fixed_address: bool,
+    },
     /// Send the application's writes to the other holders of the shared map: see [`crate::MapReplica::needs_push`].
     PushMap,
     /// Set this node's load, which is piggybacked on pings and acks. A significant change is also gossiped.

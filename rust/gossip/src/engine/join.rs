@@ -194,14 +194,18 @@ impl Engine {
     /// Begin to greet the address of a member that has left, if that address is a seed.
     pub(super) fn watch_vacant_seed(&mut self, id: &NodeId) {
         let Some(address) = self.address(id).filter(|address| self.seeds.configured.contains(address)) else { return };
-        if self.target_rng.below(self.size()) >= VACANT_SEED_SEEKERS {
-            return;
+        if self.target_rng.below(self.size()) < VACANT_SEED_SEEKERS {
+            self.watch_vacant_address(address, VACANT_SEED_SEARCH.1);
         }
+    }
+
+    /// Greet an address until a member is there, for at most `seconds`.
+    pub(super) fn watch_vacant_address(&mut self, address: SocketAddr, seconds: f64) {
         if self.seeds.vacant.is_empty() {
             self.schedule(VACANT_SEED_SEARCH.0, Timer::VacantSeed);
         }
         self.seeds.vacant.retain(|(other, _)| *other != address);
-        self.seeds.vacant.push((address, self.clock.after(VACANT_SEED_SEARCH.1)));
+        self.seeds.vacant.push((address, self.clock.after(seconds)));
     }
 
     /// Greet the addresses of seeds that have left. A node that has answered gets a ping, because a greeting does not make it know this one.

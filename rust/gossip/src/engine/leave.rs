@@ -54,7 +54,7 @@ impl Engine {
         }
     }
 
-    /// Announce the departure after its flush has ended. `is_flushed`: all messages are acknowledged.
+    /// Announce the departure after its flush has ended. `is_flushed`: all messages and the shared map are acknowledged.
     pub(super) fn announce_departure(&mut self, is_flushed: bool) {
         self.send_acknowledgements();
         if self.publish_record(self.incarnation(), Status::Left).is_err() {

@@ -358,7 +358,7 @@ impl Engine {
             Command::Reply { to, id, payload, is_refusal } => self.send_reply(to, id, &payload, is_refusal)?,
             Command::SetQueueRoom(room) => self.set_queue_room(room),
             Command::SetTags(tags) => self.set_tags(tags)?,
-            Command::OpenMap(replica) => self.open_map(replica)?,
+            Command::OpenMap { replica, has_fixed_address } => self.open_map(replica, has_fixed_address)?,
             Command::PushMap => self.request_map_push(),
             Command::SetVitals(vitals) => self.set_vitals(vitals),
             Command::SetMetadata { name, metadata } => {

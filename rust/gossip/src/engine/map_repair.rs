@@ -11,7 +11,7 @@ use super::Engine;
 use super::map_wire::{MapHeader, MapMessage};
 use super::packets::Transport;
 use super::timers::Timer;
-use crate::map_entry::{KeyHash, MapEntry};
+use crate::map_entry::{KeyHash, MapBatch};
 use crate::map_replica::{BucketSet, MergeOutcome};
 use crate::{NodeId, Time};
 
@@ -111,7 +111,7 @@ impl Engine {
             let replica = self.replica();
             let mut own = replica.scan(buckets, repair.next..=KeyHash::MAX);
             let listed = own.by_ref().take(page_limits(repair.transport).0);
-            let known = listed.map(|(_, fingerprint, _)| fingerprint).collect();
+            let known = listed.map(|(_, slot)| slot.fingerprint).collect();
             let last = own.next().map_or(KeyHash::MAX, |(hash, ..)| hash - 1);
             MapMessage::PageRequest { id, buckets, range: repair.next..=last, known }
         });
@@ -157,20 +157,22 @@ impl Engine {
         range: RangeInclusive<KeyHash>,
         mut known: Vec<u64>,
         transport: Transport,
-    ) -> (KeyHash, Vec<MapEntry>) {
+    ) -> (KeyHash, MapBatch) {
         self.push_map(); // an unpublished write in the page would make the receiver differ from all other holders
         known.sort_unstable();
-        let (mut entries, mut size) = (Vec::new(), 0);
-        for (hash, fingerprint, entry) in self.replica().scan(buckets, range.clone()) {
-            if known.binary_search(&fingerprint).is_err() {
-                size += entry.as_bytes().len();
-                entries.push(entry.clone());
+        let (mut entries, mut size, mut last) = (Vec::new(), 0, *range.end());
+        let mut replica = self.replica();
+        for (hash, slot) in replica.scan(buckets, range) {
+            if known.binary_search(&slot.fingerprint).is_err() {
+                size += slot.entry.as_bytes().len();
+                entries.push((slot.entry.clone(), slot.written));
                 if size >= page_limits(transport).1 {
-                    return (hash, entries);
+                    last = hash;
+                    break;
                 }
             }
         }
-        (*range.end(), entries)
+        (last, replica.batch(entries, self.map_time()))
     }
 
     pub(super) fn handle_map_page(
@@ -178,10 +180,10 @@ impl Engine {
         sender: &NodeId,
         id: u64,
         last: KeyHash,
-        entries: Vec<MapEntry>,
+        entries: MapBatch,
         transport: Transport,
     ) {
-        let outcome = self.replica().merge(entries); // on a narrow line, a page can arrive after its repair was given up
+        let outcome = self.merge_map(entries); // on a narrow line, a page can arrive after its repair was given up
         let Some(mut repair) = self.map.repairs.take_answered(sender, id) else { return };
         repair.outcome.has_changed |= outcome.has_changed;
         repair.outcome.has_overflowed |= outcome.has_overflowed;

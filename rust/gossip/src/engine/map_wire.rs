@@ -15,16 +15,20 @@
 //! | 8 | page request | request id (8), bucket bits (32), first and last key hash (16 each), known fingerprints (8 each) |
 //! | 9 | page | request id (8), last key hash that the page covers (16), entries |
 //!
+//! The header's first byte has its flags in the order of the fields, from the lowest bit. Release 0.7 reads only the first flag. With the
+//! highest bit, the entries are preceded by their number (8) and their ages (8 each).
+//!
 //! A fragment has the kind 255, the id of its message (8), its index and the number of fragments (1 each), and a part of the message.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
 
-use crate::map_entry::{KeyHash, MapEntry};
+use crate::map_entry::{KeyHash, MapBatch, MapEntry};
 use crate::map_replica::{BUCKETS, BucketSet};
 use crate::{Error, NodeId};
 
 pub(super) const FRAGMENT: u8 = 255;
+const HAS_AGES: u8 = 1 << 7;
 const FRAGMENT_HEAD: usize = 11;
 /// Maximum size of the part of a message in one fragment, in bytes.
 const MAX_FRAGMENT: usize = 1_200;
@@ -34,8 +38,13 @@ const FORM: Error = Error::Decode("a message of the shared map has the wrong len
 
 /// State of the sender, which accompanies every message.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "they are the flags of the format")]
 pub(super) struct MapHeader {
     pub(super) is_loaded: bool,
+    pub(super) reads_ages: bool,
+    /// Whether the sender has a fixed address and no seeds.
+    pub(super) is_founder: bool,
+    pub(super) is_leaving: bool,
     pub(super) root: u64,
     /// Number of the sender's pushes.
     pub(super) pushes: u64,
@@ -50,11 +59,11 @@ pub(super) enum MapMessage {
     Root,
     ReceiptRequest,
     Receipt,
-    Push(Vec<MapEntry>),
+    Push(MapBatch),
     SumsRequest { id: u64 },
     Sums { id: u64, sums: Vec<u64> },
     PageRequest { id: u64, buckets: BucketSet, range: RangeInclusive<KeyHash>, known: Vec<u64> },
-    Page { id: u64, last: KeyHash, entries: Vec<MapEntry> },
+    Page { id: u64, last: KeyHash, entries: MapBatch },
 }
 
 fn read<const N: usize>(bytes: &mut &[u8]) -> Result<[u8; N], Error> {
@@ -79,13 +88,25 @@ fn write_numbers(out: &mut Vec<u8>, numbers: &[u64]) {
     numbers.iter().for_each(|number| out.extend_from_slice(&number.to_le_bytes()));
 }
 
-fn write_entries(out: &mut Vec<u8>, entries: &[MapEntry]) {
-    out.reserve(encoded_size(entries));
-    entries.iter().for_each(|entry| out.extend_from_slice(entry.as_bytes()));
+/// Append entries to the message in `out`, and flag any ages in its header.
+fn write_entries(out: &mut Vec<u8>, batch: &MapBatch, allows_ages: bool) {
+    out.reserve(encoded_size(batch));
+    if allows_ages && !batch.ages.is_empty() {
+        out[1] |= HAS_AGES;
+        write_numbers(out, &[batch.ages.len() as u64]);
+        write_numbers(out, &batch.ages);
+    }
+    batch.entries.iter().for_each(|entry| out.extend_from_slice(entry.as_bytes()));
 }
 
-pub(super) fn encoded_size(entries: &[MapEntry]) -> usize {
-    entries.iter().map(|entry| entry.as_bytes().len()).sum()
+fn read_entries(bytes: &mut &[u8], flags: u8) -> Result<MapBatch, Error> {
+    let count = if flags & HAS_AGES == 0 { 0 } else { read_number(bytes)? as usize };
+    let (ages, entries) = (read_numbers(bytes, count)?, MapEntry::decode_all(bytes)?);
+    if count == 0 || count == entries.len() { Ok(MapBatch { entries, ages }) } else { Err(FORM) }
+}
+
+pub(super) fn encoded_size(batch: &MapBatch) -> usize {
+    batch.entries.iter().map(|entry| entry.as_bytes().len()).sum::<usize>() + 8 * batch.ages.len()
 }
 
 impl MapMessage {
@@ -104,13 +125,14 @@ impl MapMessage {
         }
     }
 
-    pub(super) fn encode(&self, header: MapHeader) -> Vec<u8> {
+    pub(super) fn encode(&self, header: MapHeader, allows_ages: bool) -> Vec<u8> {
         let mut out = Vec::with_capacity(256);
-        out.extend([self.kind(), u8::from(header.is_loaded)]);
+        let flags = [header.is_loaded, header.reads_ages, header.is_founder, header.is_leaving];
+        out.extend([self.kind(), flags.into_iter().rfold(0, |bits, flag| bits << 1 | u8::from(flag))]);
         write_numbers(&mut out, &[header.root, header.pushes, header.received]);
         match self {
             Self::Closed | Self::Compare | Self::Root | Self::ReceiptRequest | Self::Receipt => {}
-            Self::Push(entries) => write_entries(&mut out, entries),
+            Self::Push(entries) => write_entries(&mut out, entries, allows_ages),
             Self::SumsRequest { id } => out.extend(id.to_le_bytes()),
             Self::Sums { id, sums } => {
                 out.extend(id.to_le_bytes());
@@ -126,7 +148,7 @@ impl MapMessage {
             Self::Page { id, last, entries } => {
                 out.extend(id.to_le_bytes());
                 out.extend(last.to_le_bytes());
-                write_entries(&mut out, entries);
+                write_entries(&mut out, entries, allows_ages);
             }
         }
         out
@@ -142,7 +164,7 @@ impl MapMessage {
             2 => Self::Root,
             3 => Self::ReceiptRequest,
             4 => Self::Receipt,
-            5 => Self::Push(MapEntry::decode_all(rest)?),
+            5 => Self::Push(read_entries(rest, flags)?),
             6 => Self::SumsRequest { id: read_number(rest)? },
             7 => Self::Sums { id: read_number(rest)?, sums: read_numbers(rest, BUCKETS)? },
             8 => {
@@ -153,10 +175,11 @@ impl MapMessage {
                 let count = rest.len().div_ceil(8);
                 Self::PageRequest { id, buckets, range, known: read_numbers(rest, count)? }
             }
-            9 => Self::Page { id: read_number(rest)?, last: read_hash(rest)?, entries: MapEntry::decode_all(rest)? },
+            9 => Self::Page { id: read_number(rest)?, last: read_hash(rest)?, entries: read_entries(rest, flags)? },
             _ => return Err(Error::Decode("a message of the shared map has an unknown kind")),
         };
-        Ok((MapHeader { is_loaded: flags & 1 != 0, root, pushes, received }, message))
+        let [is_loaded, reads_ages, is_founder, is_leaving] = [1, 2, 4, 8].map(|bit| flags & bit != 0);
+        Ok((MapHeader { is_loaded, reads_ages, is_founder, is_leaving, root, pushes, received }, message))
     }
 }
 
@@ -198,35 +221,37 @@ impl Reassembly {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::MapHandle;
+    use crate::{MapHandle, MapTime, Time};
 
     #[test]
     fn every_map_message_round_trips_and_damage_never_panics() {
-        let header = MapHeader { is_loaded: true, root: 1, pushes: 2, received: 3 };
+        let header =
+            MapHeader { is_loaded: true, is_founder: true, root: 1, pushes: 2, received: 3, ..MapHeader::default() };
         let entries = vec![MapEntry::new(4, "käy", Some(b"value")).unwrap(), MapEntry::new(5, "", None).unwrap()];
+        let time = MapTime { now: Time::ZERO, unix_micros: 0 };
         let messages = [
             MapMessage::Closed,
             MapMessage::Compare,
             MapMessage::Root,
             MapMessage::ReceiptRequest,
             MapMessage::Receipt,
-            MapMessage::Push(entries.clone()),
+            MapMessage::Push(MapBatch { entries: entries.clone(), ages: vec![12, u64::MAX] }),
             MapMessage::SumsRequest { id: 6 },
             MapMessage::Sums { id: 6, sums: vec![7; BUCKETS] },
             MapMessage::PageRequest { id: 6, buckets: [255; 32], range: 8..=9, known: vec![10, 11] },
-            MapMessage::Page { id: 6, last: 9, entries },
+            MapMessage::Page { id: 6, last: 9, entries: MapBatch { entries, ages: Vec::new() } },
         ];
         let handle = MapHandle::default();
         let mut replica = handle.lock();
         for message in messages {
-            let bytes = message.encode(header);
+            let bytes = message.encode(header, true);
             assert_eq!(MapMessage::decode(&bytes), Ok((header, message)));
             for at in 0..bytes.len().min(200) {
                 let _ = MapMessage::decode(&bytes[..at]); // rejected, or a shorter message
                 let mut damaged = bytes.clone();
                 damaged[at] ^= 0x81;
                 match MapMessage::decode(&damaged) {
-                    Ok((_, MapMessage::Push(entries))) => assert!(!replica.merge(entries).has_overflowed),
+                    Ok((_, MapMessage::Push(entries))) => assert!(!replica.merge(entries, time).has_overflowed),
                     Ok((_, MapMessage::PageRequest { buckets, range, .. })) => {
                         assert!(replica.scan(buckets, range.clone()).all(|(hash, ..)| range.contains(&hash)));
                     }

@@ -60,6 +60,7 @@ mod links;
 mod local_knowledge;
 mod log_rounds;
 mod machine;
+mod map_handover;
 mod map_repair;
 mod map_wire;
 mod member_cursor;

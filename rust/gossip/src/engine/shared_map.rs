@@ -3,26 +3,29 @@
 //! A *holder* is a member that has opened the map. Pushes are neither acknowledged nor repeated, because [`super::map_repair`] fetches
 //! whatever is missing from any holder. docs/internals/shared-map.md explains the protocol.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 use std::sync::MutexGuard;
 
 use super::Engine;
 use super::links::OVERHEAD;
+use super::map_handover::Handover;
 use super::map_repair::Repairs;
 use super::map_wire::{FRAGMENT, MapHeader, MapMessage, Reassembly, encoded_size, fragments};
 use super::packets::Transport;
 use super::routes::Route;
 use super::timers::{Alarm, Timer};
 use super::wire::Message;
-use crate::{Error, MapEntry, MapHandle, MapReplica, NodeId, Time};
+use crate::map_entry::MapBatch;
+use crate::map_replica::MergeOutcome;
+use crate::{Error, MapHandle, MapReplica, MapTime, NodeId, Time};
 
 /// First version of the protocol that has the shared map.
 const MAP_VERSION: u8 = 4;
 /// Interval between comparisons with a random holder, in seconds.
 const ROUND_INTERVAL: f64 = 2.0;
 /// Interval between rounds while the replica loads or a flush waits, in seconds.
-const RETRY_INTERVAL: f64 = 0.25;
+pub(super) const RETRY_INTERVAL: f64 = 0.25;
 /// Maximum number of members that one round asks whether they are holders, so that the answers fit into the socket's buffer.
 const QUESTIONS_PER_ROUND: usize = 128;
 /// Time after which a loading replica that has a copy stops waiting for silent members, in seconds.
@@ -38,9 +41,16 @@ const DATAGRAM_PUSH: usize = 1_000;
 
 /// Knowledge of one start of another member.
 #[derive(Debug, Clone, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they occur in any combination")]
 pub(super) struct MapPeer {
     epoch: u64,
-    is_holder: bool,
+    pub(super) is_holder: bool,
+    /// Whether the member runs release 0.8 or later.
+    pub(super) reads_ages: bool,
+    pub(super) is_founder: bool,
+    pub(super) is_leaving: bool,
+    /// Whether this node has asked the member to confirm the whole map: see [`super::map_handover`].
+    pub(super) is_heir: bool,
     is_loaded: bool,
     /// Whether the member has asked this node for entries.
     has_fetched: bool,
@@ -59,6 +69,7 @@ pub(super) struct MapReplication {
     replica: Option<MapHandle>,
     pub(super) peers: BTreeMap<NodeId, MapPeer>,
     pub(super) repairs: Repairs,
+    pub(super) handover: Handover,
     /// Time at which the map was opened, until the replica is loaded.
     loading_since: Option<Time>,
     /// Whether the replica has had all entries of a loaded holder.
@@ -81,12 +92,13 @@ pub(super) struct MapReplication {
 
 impl Engine {
     /// Become a holder of the map, unless this node is one already.
-    pub(super) fn open_map(&mut self, replica: MapHandle) -> Result<(), Error> {
+    pub(super) fn open_map(&mut self, replica: MapHandle, has_fixed_address: bool) -> Result<(), Error> {
         if self.leaving.has_begun() {
             return Err(Error::Stopped);
         }
         if self.map.replica.is_none() {
             self.map.replica = Some(replica);
+            self.map.handover.has_fixed_address = has_fixed_address;
             self.map.loading_since = Some(self.clock.now);
             self.schedule_map_round(0.0);
         }
@@ -98,14 +110,33 @@ impl Engine {
         self.map.replica.as_ref().expect("the map is open").lock()
     }
 
+    pub(super) fn map_time(&self) -> MapTime {
+        MapTime {
+            now: self.clock.future_to_caller(self.clock.now),
+            unix_micros: self.clock.unix_millis.saturating_mul(1_000),
+        }
+    }
+
+    /// Merge received entries, and push the local writes that have got new timestamps.
+    pub(super) fn merge_map(&mut self, batch: MapBatch) -> MergeOutcome {
+        let has_ages = !batch.ages.is_empty();
+        let outcome = self.replica().merge(batch, self.map_time());
+        if has_ages && self.leaving.has_begun() {
+            self.push_map();
+        } else if has_ages {
+            self.request_map_push();
+        }
+        outcome
+    }
+
     /// Return the knowledge of a member's current start.
-    fn map_peer(&self, id: &NodeId) -> Option<&MapPeer> {
+    pub(super) fn map_peer(&self, id: &NodeId) -> Option<&MapPeer> {
         let epoch = self.contacts.get(id)?.epoch;
         self.map.peers.get(id).filter(|peer| peer.epoch == epoch)
     }
 
     /// Iterate over the holders that are alive or unreachable.
-    fn holders(&self) -> impl Iterator<Item = (NodeId, &MapPeer)> {
+    pub(super) fn holders(&self) -> impl Iterator<Item = (NodeId, &MapPeer)> {
         let members = self.map.peers.keys().filter(|id| self.peers.ids().binary_search(id).is_ok());
         members.filter_map(|id| Some((*id, self.map_peer(id).filter(|peer| peer.is_holder)?)))
     }
@@ -115,12 +146,12 @@ impl Engine {
     }
 
     /// Iterate over the living members that have not said whether they are holders.
-    fn possible_holders(&self) -> impl Iterator<Item = NodeId> {
+    pub(super) fn possible_holders(&self) -> impl Iterator<Item = NodeId> {
         let members = self.peers.ids().iter().copied();
         members.filter(|id| self.map_peer(id).is_none() && self.supports(id, MAP_VERSION) && self.is_awaited(id))
     }
 
-    fn schedule_map_round(&mut self, seconds: f64) {
+    pub(super) fn schedule_map_round(&mut self, seconds: f64) {
         if self.map.round_alarm.advance_to(self.clock.after(seconds)) {
             self.schedule(seconds, Timer::MapRound);
         }
@@ -133,6 +164,7 @@ impl Engine {
             return;
         }
         self.replica().age_deletions(now.since(self.map.last_round));
+        self.limit_map_write_time();
         self.map.last_round = now;
         self.map.peers.retain(|id, _| self.peers.ids().binary_search(id).is_ok());
         for (id, question) in take(&mut self.map.unanswered) {
@@ -147,11 +179,20 @@ impl Engine {
             self.ask_about_map(id, MapMessage::Compare, Transport::Udp);
         }
         if !self.flushes.is_empty() {
+            self.widen_map_handover();
             self.request_receipts(Transport::Udp);
             self.complete_flushes();
         }
         self.check_map_loaded();
         self.schedule_map_round(if self.map.loading_since.is_some() { RETRY_INTERVAL } else { ROUND_INTERVAL });
+    }
+
+    /// Refuse writes with a clock that is far ahead of the holders of release 0.7, which would adopt the timestamp for all their keys.
+    fn limit_map_write_time(&self) {
+        let earlier = self.holders().filter(|(id, peer)| !peer.reads_ages && self.is_awaited(id));
+        let latest = earlier.filter_map(|(id, _)| Some(self.contacts.get(&id)?.issued_at)).max();
+        self.replica().max_write_time =
+            latest.map_or(u64::MAX, |millis| (millis as f64 * 1e3 + self.config.record_age * 1e6) as u64);
     }
 
     /// End the loading once the replica has a copy, or no living member can have one.
@@ -161,11 +202,12 @@ impl Engine {
         let is_loaded = if self.map.has_copy {
             self.map.repairs.is_idle() && (have_all_answered || self.clock.now.since(since) >= SILENCE_TIMEOUT)
         } else {
-            let has_joined = !self.awaits_join() && !self.is_shut_out();
+            let has_joined = !self.awaits_join() && !self.is_shut_out() && !self.awaits_former_cluster();
             has_joined && have_all_answered && !self.holders().any(|(id, peer)| peer.is_loaded && self.is_awaited(&id))
         };
         if is_loaded {
             self.map.loading_since = None;
+            self.limit_map_write_time();
             self.replica().finish_loading(self.map.has_met_source && !self.map.has_copy);
             for id in self.living_holders() {
                 self.send_map(&id, &MapMessage::Receipt, Transport::Udp); // a flush waits for a holder that is loading
@@ -196,17 +238,17 @@ impl Engine {
 
     /// Send the unpublished writes to all living holders. Return whether there were any.
     pub(super) fn push_map(&mut self) -> bool {
-        let entries = self.replica().publish();
-        if entries.is_empty() {
+        let batch = self.replica().publish(self.map_time());
+        if batch.entries.is_empty() {
             return false;
         }
-        let (size, holders) = (encoded_size(&entries), self.living_holders());
+        let (size, holders) = (encoded_size(&batch), self.living_holders());
         self.map.pushes += 1;
         (self.map.last_push, self.map.was_bulk_push) = (self.clock.now, size > DATAGRAM_PUSH);
         if size > MAX_PUSH.0 || size * holders.len() > MAX_PUSH.1 {
             self.announce_map_root();
         } else {
-            let push = MapMessage::Push(entries);
+            let push = MapMessage::Push(batch);
             holders.iter().for_each(|id| self.send_map(id, &push, self.push_transport()));
         }
         true
@@ -225,10 +267,13 @@ impl Engine {
     }
 
     /// Push all writes, and ask for receipts. Return the number of pushes that the flush must wait for.
-    pub(super) fn flush_map(&mut self) -> u64 {
+    pub(super) fn flush_map(&mut self, is_departure: bool) -> u64 {
         if self.map.replica.is_some() {
             self.push_map();
             self.map.flushed_pushes = self.map.pushes;
+            if is_departure {
+                self.begin_map_handover();
+            }
             self.request_receipts(self.push_transport()); // a request that overtook the push would cause a repair
         }
         self.map.pushes
@@ -244,14 +289,15 @@ impl Engine {
     }
 
     fn request_receipts(&mut self, transport: Transport) {
-        let debtors: Vec<_> = self.map_debtors(self.map.flushed_pushes).filter(|id| self.is_awaited(id)).collect();
+        let debtors: BTreeSet<_> =
+            self.map_debtors(self.map.flushed_pushes).filter(|id| self.is_awaited(id)).chain(self.heirs()).collect();
         for id in debtors {
             self.ask_about_map(id, MapMessage::ReceiptRequest, transport);
             self.schedule_map_round(RETRY_INTERVAL);
         }
     }
 
-    fn ask_about_map(&mut self, id: NodeId, question: MapMessage, transport: Transport) {
+    pub(super) fn ask_about_map(&mut self, id: NodeId, question: MapMessage, transport: Transport) {
         self.send_map_by(Route::Direct, &id, &question, transport);
         self.map.unanswered.insert(id, question);
     }
@@ -262,13 +308,18 @@ impl Engine {
 
     /// Send a message with this node's header, in fragments if it is too long for a datagram.
     fn send_map_by(&mut self, route: Route, to: &NodeId, message: &MapMessage, transport: Transport) {
-        let received = self.map_peer(to).map(|peer| peer.received);
-        let payload = message.encode(MapHeader {
+        let peer = self.map_peer(to);
+        let received = peer.map(|peer| peer.received);
+        let header = MapHeader {
             is_loaded: self.map.loading_since.is_none(),
+            reads_ages: true,
+            is_founder: self.is_map_founder(),
+            is_leaving: self.leaving.has_begun(),
             root: self.replica().root(),
-            pushes: self.map.pushes,
+            pushes: self.map.pushes + u64::from(peer.is_some_and(|peer| peer.is_heir)),
             received: received.unwrap_or(0),
-        });
+        };
+        let payload = message.encode(header, peer.is_some_and(|peer| peer.reads_ages));
         let room = self.config.packet_bytes - 2 * OVERHEAD; // a relayed packet is wrapped in another
         if transport != Transport::Udp || payload.len() <= room {
             return self.send_map_payload(route, to, &payload, transport, received.is_none());
@@ -311,9 +362,10 @@ impl Engine {
             let reply_transport = if transport == Transport::Udp { transport } else { Transport::Bulk };
             self.handle_map_message(sender, header, message, reply_transport);
             self.check_map_loaded();
+            self.replace_lost_heirs();
             self.complete_flushes();
         } else if message == MapMessage::Compare {
-            let payload = MapMessage::Closed.encode(MapHeader::default());
+            let payload = MapMessage::Closed.encode(MapHeader::default(), false);
             self.send_map_payload(route, sender, &payload, transport, false);
         }
         Ok(())
@@ -327,7 +379,11 @@ impl Engine {
             *peer = MapPeer { epoch, ..MapPeer::default() };
         }
         let Some(header) = header else { return };
-        peer.is_holder = true;
+        (peer.is_holder, peer.reads_ages) = (true, header.reads_ages);
+        peer.is_founder |= header.is_founder;
+        peer.is_leaving |= header.is_leaving;
+        self.map.handover.has_known_holder = true;
+        self.map.handover.is_confirmed |= peer.is_heir && !header.is_leaving && header.received > self.map.pushes;
         peer.is_loaded |= header.is_loaded;
         self.map.has_met_source |= header.is_loaded;
         peer.confirmed = peer.confirmed.max(header.received);
@@ -382,8 +438,8 @@ impl Engine {
         }
     }
 
-    fn handle_map_push(&mut self, sender: &NodeId, header: MapHeader, entries: Vec<MapEntry>) {
-        let outcome = self.replica().merge(entries);
+    fn handle_map_push(&mut self, sender: &NodeId, header: MapHeader, entries: MapBatch) {
+        let outcome = self.merge_map(entries);
         let is_equal = self.replica().root() == header.root;
         let Some(peer) = self.map.peers.get_mut(sender) else { return };
         peer.last_push = Some(self.clock.now);

@@ -1,11 +1,16 @@
 //! Tests of the shared map with default settings. The environment variable `SEEDS` sets the number of seeds.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
 use palaver_gossip::engine::{Command, Event};
-use palaver_gossip::{Error, MapEntry, MapHandle, MapReplica};
-use palaver_sim::{EPOCH_MILLIS, LinkQuality, World, configuration};
+use palaver_gossip::{Error, MapEntry, MapHandle, MapReplica, MapTime, Time};
+use palaver_sim::{EPOCH_MILLIS, LinkQuality, NodeEvent, START, World, configuration};
+
+const YEAR: f64 = 365.0 * 86_400.0;
+/// Errors of a wall clock, in seconds.
+const JUMPS: [f64; 8] = [5.0, -5.0, 3_600.0, -3_600.0, 32_400.0, -32_400.0, 20.0 * YEAR, -YEAR];
 
 fn seeds() -> Range<u64> {
     0..std::env::var("SEEDS").map_or(1, |count| count.parse().unwrap())
@@ -31,14 +36,13 @@ impl Cluster {
 
     fn open(&mut self, node: usize) {
         let map = MapHandle::default();
-        self.world.command(node, Command::OpenMap(map.clone()), &mut |_| {});
+        self.world.command(node, Command::OpenMap { replica: map.clone(), has_fixed_address: true }, &mut |_| {});
         self.wait(60.0, |_| map.lock().is_loaded());
         self.maps.insert(node, map);
     }
 
     fn join(&mut self, node: usize) {
-        self.world.join(node, self.maps.keys().copied()).unwrap();
-        self.open(node);
+        self.start(node, self.maps.keys().copied().collect::<Vec<_>>());
     }
 
     fn crash(&mut self, node: usize) {
@@ -46,15 +50,41 @@ impl Cluster {
         self.maps.remove(&node);
     }
 
-    /// Let a member leave, and return whether all holders have confirmed its writes.
+    /// Let a member leave, and return whether the holders have confirmed its writes and its copy.
     fn leave(&mut self, node: usize) -> bool {
-        let mut is_flushed = false;
-        self.world.command(node, Command::Leave, &mut |_| {});
-        self.world.run(self.world.now() + 6.0, &mut |seen| {
-            is_flushed |= matches!(seen.event, Event::Stopped { is_flushed: true, .. });
-        });
-        self.maps.remove(&node);
-        is_flushed
+        self.leave_together(node..node + 1) == 1
+    }
+
+    /// Let members leave at the same time, and return how many of them report success.
+    fn leave_together(&mut self, nodes: Range<usize>) -> usize {
+        let results = RefCell::new(Vec::new());
+        let mut watch = |seen: &NodeEvent<'_>| {
+            if let Event::Stopped { is_flushed, .. } = seen.event {
+                results.borrow_mut().push(*is_flushed);
+            }
+        };
+        nodes.clone().for_each(|node| self.world.command(node, Command::Leave, &mut watch));
+        while results.borrow().len() < nodes.len() {
+            self.world.run(self.world.now() + 0.01, &mut watch);
+        }
+        nodes.for_each(|node| self.crash(node));
+        results.take().into_iter().filter(|is_flushed| *is_flushed).count()
+    }
+
+    fn start(&mut self, node: usize, seeds: impl IntoIterator<Item = usize>) {
+        self.world.join(node, seeds).unwrap();
+        self.open(node);
+    }
+
+    fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
+        choices[self.world.rng.bits() as usize % choices.len()]
+    }
+
+    #[track_caller]
+    fn assert_converges_to(&mut self, key: usize, value: Option<&[u8]>) {
+        self.run(1.1); // the longest pause between pushes
+        self.converge(60.0);
+        assert!(self.maps.keys().all(|node| self.get(*node, key).as_deref() == value), "key {key} is not {value:?}");
     }
 
     fn run(&mut self, seconds: f64) {
@@ -86,8 +116,9 @@ impl Cluster {
 
     fn try_write(&mut self, node: usize, keys: Range<usize>, value: Option<&[u8]>) -> Result<(), Error> {
         let micros = EPOCH_MILLIS as f64 * 1e3 + (self.world.now() + self.world.nodes[node].clock_error) * 1e6;
+        let time = MapTime { now: Time::new(START + self.world.now())?, unix_micros: micros as u64 };
         for key in keys {
-            self.maps[&node].lock().write(&format!("{key:010}"), value, micros as u64)?;
+            self.maps[&node].lock().write(&format!("{key:010}"), value, time)?;
         }
         self.world.command(node, Command::PushMap, &mut |_| {});
         Ok(())
@@ -109,7 +140,9 @@ impl Cluster {
     fn traffic(&mut self, action: impl FnOnce(&mut Self)) -> usize {
         self.world.capture = Some(Vec::new());
         action(self);
-        self.world.capture.take().unwrap().iter().map(|(.., bytes)| bytes.len()).sum()
+        let packets = self.world.capture.take().unwrap();
+        println!("{} packets", packets.len());
+        packets.iter().map(|(.., bytes)| bytes.len()).sum()
     }
 }
 
@@ -124,7 +157,10 @@ fn a_join_moves_one_copy_of_the_map_and_a_departure_only_hashes() {
             assert_eq!(cluster.key_count(8), 10_000);
             cluster.run(10.0);
         });
-        let departure = cluster.traffic(|cluster| assert!(cluster.leave(3)));
+        let departure = cluster.traffic(|cluster| {
+            assert!(cluster.leave(3));
+            cluster.run(6.0);
+        });
         println!("seed {seed}: join {join} bytes, departure {departure} bytes");
         assert!(join < 1_400_000 && departure < 80_000);
     }
@@ -322,6 +358,7 @@ fn steady_writes_arrive_within_a_second_and_travel_once_to_each_holder() {
             }
             cluster.converge(1.05);
         });
+        println!("seed {seed}: steady writes {bytes} bytes");
         assert!(bytes < 8_000 * 7 * 140, "seed {seed}: {bytes}");
     }
 }
@@ -335,7 +372,7 @@ fn a_leaving_holder_finishes_a_copy_of_inherited_entries_and_a_crash_is_reported
         cluster.world.quality.delay = 0.05;
         cluster.world.join(2, [1]).unwrap();
         let map = MapHandle::default();
-        cluster.world.command(2, Command::OpenMap(map.clone()), &mut |_| {});
+        cluster.world.command(2, Command::OpenMap { replica: map.clone(), has_fixed_address: true }, &mut |_| {});
         cluster.wait(10.0, |_| map.lock().key_count() > 0);
         if crashes {
             cluster.crash(1);
@@ -345,5 +382,171 @@ fn a_leaving_holder_finishes_a_copy_of_inherited_entries_and_a_crash_is_reported
         cluster.wait(60.0, |_| map.lock().is_loaded());
         let replica = map.lock();
         assert_eq!((replica.key_count() < 100, replica.has_lost_source()), (crashes, crashes));
+    }
+}
+
+/// Run a check on clusters of four holders, of which one has set key 0 and deleted key 1 with a wrong clock. All clocks are right again.
+fn after_each_clock_jump(check: impl Fn(&mut Cluster)) {
+    for (seed, jump) in seeds().flat_map(|seed| JUMPS.map(|jump| (seed, jump))) {
+        println!("seed {seed}, jump {jump}");
+        let mut cluster = Cluster::new(4, seed);
+        cluster.write(0, 0..2, Some(b"before"));
+        cluster.converge(1.0);
+        let (node, seconds) = (cluster.pick(&[0, 1, 2, 3]), cluster.pick(&[0.0, 1.0, 13.0]));
+        cluster.world.nodes[node].clock_error = jump;
+        cluster.write(node, 0..1, Some(b"wrong clock"));
+        cluster.write(node, 1..2, None);
+        cluster.run(seconds);
+        cluster.world.nodes[node].clock_error = 0.0;
+        if jump.abs() > configuration(None, false).record_age {
+            cluster.run(60.0); // the others may have refused the member's record, and the member has a minute to return
+        }
+        cluster.assert_converges_to(0, Some(b"wrong clock"));
+        cluster.assert_converges_to(1, None);
+        check(&mut cluster);
+    }
+}
+
+#[test]
+fn after_a_clock_jump_a_write_wins_over_the_earlier_ones_of_a_busy_member() {
+    after_each_clock_jump(|cluster| {
+        for key in 0..3 {
+            for _ in 0..50 {
+                cluster.write(0, key..key + 1, Some(b"earlier"));
+                cluster.run(0.01);
+            }
+            cluster.run(0.04);
+            cluster.write(1, key..key + 1, Some(b"later"));
+            cluster.assert_converges_to(key, Some(b"later"));
+        }
+    });
+}
+
+#[test]
+fn after_a_clock_jump_the_later_write_wins_a_partition_even_if_its_writer_has_crashed() {
+    after_each_clock_jump(|cluster| {
+        cluster.world.group(0..2, 1);
+        (0..10).for_each(|_| cluster.write(0, 0..3, Some(b"earlier")));
+        cluster.run(0.5);
+        cluster.write(3, 0..3, Some(b"later"));
+        cluster.run(3.0);
+        cluster.crash(3);
+        cluster.world.group(0..2, 0);
+        (0..3).for_each(|key| cluster.assert_converges_to(key, Some(b"later")));
+    });
+}
+
+#[test]
+fn after_a_clock_jump_the_later_write_wins_if_a_member_restarts_alone() {
+    after_each_clock_jump(|cluster| {
+        assert!(cluster.leave(3));
+        cluster.world.lose_disk(3);
+        cluster.world.group(3..4, 1);
+        cluster.start(3, 0..4);
+        cluster.write(3, 0..3, Some(b"alone"));
+        cluster.run(0.5);
+        let overwritten = cluster.pick(&[0, 1, 2]);
+        cluster.write(0, overwritten..overwritten + 1, Some(b"latest"));
+        cluster.join(4);
+        (0..3).for_each(|node| assert!(cluster.leave(node)));
+        cluster.world.group(3..4, 0);
+        cluster.world.command(3, Command::Join(vec![cluster.world.nodes[4].address]), &mut |_| {});
+        for key in 0..3 {
+            cluster.assert_converges_to(key, Some(if key == overwritten { b"latest" } else { b"alone" }));
+        }
+    });
+}
+
+#[test]
+fn a_replaced_value_never_returns_while_clocks_jump_and_packets_are_lost() {
+    for seed in seeds() {
+        let mut cluster = Cluster::new(4, seed);
+        (cluster.world.quality.loss, cluster.world.quality.duplicate) = (0.1, 0.1);
+        for step in 0..40 {
+            let [jumper, writer] = [(); 2].map(|()| cluster.pick(&[0, 1, 2, 3]));
+            cluster.world.nodes[jumper].clock_error = cluster.pick(&JUMPS[..4]);
+            let value = (step % 3 > 0).then(|| vec![step]);
+            cluster.write(writer, 0..1, value.as_deref());
+            cluster.assert_converges_to(0, value.as_deref());
+        }
+    }
+}
+
+#[test]
+fn an_orderly_restart_keeps_the_map_with_any_seeds() {
+    let layouts: [fn(usize, usize) -> Range<usize>; 4] = [
+        |node, _| 0..node.min(1),               // the first member has no seeds
+        |_, _| 0..1,                            // the first member has only itself
+        |node, _| node.saturating_sub(1)..node, // a chain
+        |_, holders| 0..holders,                // a shared list
+    ];
+    for (seed, layout) in seeds().flat_map(|seed| (0..4).map(move |layout| (seed, layout))) {
+        for holders in [2, 3, 12] {
+            println!("seed {seed}, layout {layout}, {holders} holders");
+            let world = World::new(configuration(None, false), LinkQuality::default(), holders, 1, seed);
+            let mut cluster = Cluster { world, maps: BTreeMap::new() };
+            (0..holders).for_each(|node| cluster.start(node, layouts[layout](node, holders)));
+            cluster.write(0, 0..1_000, Some(b"kept"));
+            for node in (0..holders).chain(0..holders) {
+                assert!(cluster.leave(node), "member {node}");
+                let downtime = cluster.pick(&[0.0, 0.0, 0.3, 3.0, 100.0]);
+                cluster.run(downtime);
+                if downtime < 1.0 || cluster.pick(&[false, true]) {
+                    cluster.world.lose_disk(node);
+                }
+                if node > 0 && layout < 2 {
+                    cluster.world.change_port(node);
+                }
+                cluster.start(node, layouts[layout](node, holders));
+                assert_eq!(cluster.key_count(node), 1_000, "member {node} after {downtime} s");
+            }
+        }
+    }
+}
+
+#[test]
+fn the_last_holder_hands_the_map_to_a_founder_that_it_has_not_met_or_reports_the_loss() {
+    for (seed, has_moved) in seeds().flat_map(|seed| [(seed, false), (seed, true)]) {
+        let mut cluster = Cluster::new(1, seed);
+        cluster.join(1);
+        cluster.write(0, 0..1_000, Some(b"kept"));
+        assert!(cluster.leave(0));
+        cluster.run(1_000.0);
+        cluster.world.lose_disk(0);
+        if has_moved {
+            cluster.world.change_port(0);
+        }
+        cluster.world.group(0..1, 1);
+        cluster.start(0, []);
+        cluster.world.group(0..1, 0);
+        assert_eq!((cluster.leave(1), cluster.key_count(0)), if has_moved { (false, 0) } else { (true, 1_000) });
+    }
+}
+
+#[test]
+fn a_departure_hands_over_the_entries_of_a_crashed_writer() {
+    for seed in seeds() {
+        let mut cluster = Cluster::new(3, seed);
+        cluster.world.group(0..2, 1);
+        cluster.write(0, 0..1, Some(b"inherited"));
+        cluster.run(0.1);
+        cluster.crash(0);
+        cluster.world.group(0..2, 0);
+        assert_eq!((cluster.leave(1), cluster.key_count(2)), (true, 1), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_whole_cluster_stops_within_a_second_and_its_last_holders_report_the_loss() {
+    for seed in seeds() {
+        for (holders, together, expected) in [(1, 1, 1), (2, 1, 0), (2, 2, 0), (8, 1, 0), (8, 8, 0)] {
+            let mut cluster = Cluster::new(holders, seed);
+            cluster.write(0, 0..10, Some(b"lost"));
+            cluster.converge(1.0);
+            let began = cluster.world.now();
+            (together..holders).for_each(|node| assert!(cluster.leave(node)));
+            assert_eq!(cluster.leave_together(0..together), expected);
+            assert!(cluster.world.now() - began < 1.0, "seed {seed}: {together} of {holders}");
+        }
     }
 }

@@ -1,0 +1,132 @@
+//! Survival of the shared map in restarts: the handover before a departure, and the search for a founder that has restarted.
+//!
+//! A leaving holder chooses *heirs*, and reports one more push to them than it has sent. An heir can confirm that push only with an equal
+//! root or after a complete repair, so its receipt covers the whole map. A *founder* has a fixed address and no seeds, so the other holders
+//! must find it after its restart.
+
+use std::collections::VecDeque;
+use std::net::SocketAddr;
+
+use super::Engine;
+use super::map_wire::MapMessage;
+use super::packets::Transport;
+use super::shared_map::{MapPeer, RETRY_INTERVAL};
+use crate::{NodeId, Time};
+
+/// Time after its start for which a member that founds a cluster waits to be found, in seconds: three greetings of a vacant address.
+const FOUNDER_WAIT: f64 = 1.5;
+/// Time for which one holder greets the address of a founder that has left, in seconds. It covers the reboot of a machine.
+const FOUNDER_SEARCH: f64 = 600.0;
+/// Time for which the last holder greets the addresses of former holders before it leaves, in seconds.
+const LAST_SEARCH: f64 = 0.45;
+/// Maximum number of addresses of former holders.
+const MAX_FORMER_HOLDERS: usize = 8;
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct Handover {
+    /// Whether an earlier process may have had this node's address.
+    pub(super) has_fixed_address: bool,
+    pub(super) has_known_holder: bool,
+    /// Whether an heir has confirmed the whole map before beginning to leave itself.
+    pub(super) is_confirmed: bool,
+    begun_at: Option<Time>,
+    /// Addresses of holders that have left, and may return without seeds. The latest is first.
+    former_holders: VecDeque<SocketAddr>,
+}
+
+impl Engine {
+    pub(super) fn is_map_founder(&self) -> bool {
+        self.map.handover.has_fixed_address && self.seeds.may_found && self.seeds.configured.is_empty()
+    }
+
+    /// Return whether holders that knew an earlier process at this address may still be about to make contact.
+    pub(super) fn awaits_former_cluster(&self) -> bool {
+        let is_new = self.clock.now.since(self.own.started_at) < FOUNDER_WAIT;
+        is_new && self.is_map_founder() && !self.seeds.has_met_cluster
+    }
+
+    /// Remember the address of a holder that has left. The holder with the lowest id searches for a founder.
+    pub(super) fn record_holder_departure(&mut self, id: &NodeId) {
+        let (Some(peer), Some(address)) = (self.map_peer(id), self.address(id)) else { return };
+        let is_founder = peer.is_founder;
+        // Release 0.7 does not report that it is a founder.
+        if is_founder || (peer.is_holder && !self.seeds.may_found && self.seeds.configured.contains(&address)) {
+            let addresses = &mut self.map.handover.former_holders;
+            addresses.retain(|other| *other != address);
+            addresses.push_front(address);
+            addresses.truncate(MAX_FORMER_HOLDERS);
+        }
+        if is_founder && self.staying_holders().all(|(other, peer)| other > self.id || !peer.reads_ages) {
+            self.watch_vacant_address(address, FOUNDER_SEARCH);
+        }
+    }
+
+    fn staying_holders(&self) -> impl Iterator<Item = (NodeId, &MapPeer)> {
+        self.holders().filter(|(id, peer)| !peer.is_leaving && self.is_awaited(id))
+    }
+
+    /// Begin the handover. All writes must have been pushed.
+    pub(super) fn begin_map_handover(&mut self) {
+        self.map.handover.begun_at = Some(self.clock.now);
+        self.widen_map_handover();
+    }
+
+    /// Return whether this node is leaving with entries that no other holder has confirmed, although it has known one.
+    fn owes_map_handover(&self) -> bool {
+        let Handover { begun_at, has_known_holder, is_confirmed, .. } = self.map.handover;
+        begun_at.is_some() && has_known_holder && !is_confirmed && self.replica().key_count() > 0
+    }
+
+    /// Return whether the handover is incomplete, and can still succeed.
+    pub(super) fn awaits_map_handover(&self) -> bool {
+        let Handover { begun_at, former_holders, .. } = &self.map.handover;
+        let is_searching =
+            !former_holders.is_empty() && begun_at.is_some_and(|at| self.clock.now.since(at) < LAST_SEARCH);
+        self.owes_map_handover()
+            && (is_searching || self.staying_holders().next().is_some() || self.possible_holders().next().is_some())
+    }
+
+    /// End the handover of a departure that is otherwise complete. Return whether the handover has succeeded or was unnecessary.
+    pub(super) fn finish_map_handover(&self) -> bool {
+        let has_failed = self.owes_map_handover();
+        if has_failed {
+            self.replica().was_last_copy = self.holders().all(|(_, peer)| peer.is_leaving);
+        }
+        !has_failed
+    }
+
+    /// Iterate over the heirs whose receipt would complete the handover.
+    pub(super) fn heirs(&self) -> impl Iterator<Item = NodeId> {
+        let is_owed = self.owes_map_handover();
+        self.staying_holders().filter(move |(_, peer)| is_owed && peer.is_heir).map(|(id, _)| id)
+    }
+
+    /// Double the number of heirs, because some may have crashed. Greet the former holders if no holder stays.
+    pub(super) fn widen_map_handover(&mut self) {
+        if self.owes_map_handover() {
+            self.appoint_heirs(self.heirs().count().max(1));
+            if self.heirs().next().is_none() {
+                self.map.handover.former_holders.clone().into_iter().for_each(|address| self.send_greeting(address));
+            }
+            self.schedule_map_round(RETRY_INTERVAL);
+        }
+    }
+
+    /// Ask another holder at once if no heir stays.
+    pub(super) fn replace_lost_heirs(&mut self) {
+        if self.owes_map_handover() && !self.leaving.is_leaving() && self.heirs().next().is_none() {
+            for id in self.appoint_heirs(1) {
+                self.ask_about_map(id, MapMessage::ReceiptRequest, Transport::Udp);
+            }
+        }
+    }
+
+    fn appoint_heirs(&mut self, count: usize) -> Vec<NodeId> {
+        let candidates: Vec<_> = self.staying_holders().filter(|(_, peer)| !peer.is_heir).map(|(id, _)| id).collect();
+        let heirs = self.target_rng.sample(&candidates, count);
+        for id in &heirs {
+            self.map.peers.entry(*id).and_modify(|peer| peer.is_heir = true);
+        }
+        heirs
+    }
+}
