@@ -76,7 +76,7 @@ BUGS = {
         11, Ownership, "handle_claim_reply", "not reply.is_unused", "False"
     ),
     "a query counts as a reservation": Bug(1, Ownership, "handle_claim_reply", "self._is_wanted(room)", "False"),
-    "a reservation outlives its view": Bug(85, Ownership, "set_members", 'claim.scope == "all"', "True"),
+    "a reservation outlives its view": Bug(123, Ownership, "set_members", 'claim.scope == "all"', "True"),
     "reports lack the epoch": Bug(402, RoomCensus, "handle_report", "self.sessions.raise_epoch(report.epoch)"),
     "closings lack the epoch": Bug(422, Ownership, "closed", "self.sessions.epoch", "0"),
 }

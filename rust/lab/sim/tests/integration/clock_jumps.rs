@@ -13,7 +13,6 @@ const ERRORS: [f64; 8] = [5.0, 90.0, 2.0 * HOUR, 7.0 * HOUR, 9.0 * HOUR, 48.0 * 
 fn cluster(nodes: usize, seed: u64) -> World {
     let mut world = World::new(configuration(None, false), LinkQuality::default(), nodes, 1, seed);
     world.keep_membership = true;
-    world.config.flaps_allowed = 100.0; // a member that was lost twice would stay hidden for a minute after its return
     world
 }
 
@@ -45,12 +44,21 @@ fn outage(world: &mut World, node: usize, seconds: f64) {
     world.group(node..node + 1, 0);
 }
 
-/// Run for a minute. Return whether all nodes then have the same view, in which all are alive.
+/// Return whether all nodes have one view after a minute, in which all are alive, and show that view once flap damping has ended.
 fn reunites(world: &mut World) -> bool {
     wait(world, 60.0);
+    let first = world.nodes[0].engine.as_ref().unwrap();
+    let alive = first.proven_statuses().filter(|(_, status)| *status == Status::Alive).count();
+    let is_united = world.views() == 1 && alive == world.nodes.len();
+    if !shows_all_alive(world) {
+        wait(world, 60.0); // a member that was lost twice stays hidden for this long
+    }
+    is_united && shows_all_alive(world)
+}
+
+fn shows_all_alive(world: &World) -> bool {
     let mut engines = world.nodes.iter().map(|node| node.engine.as_ref().unwrap());
-    world.views() == 1
-        && engines.all(|engine| world.nodes.iter().all(|other| engine.status(&other.id) == Some(Status::Alive)))
+    engines.all(|engine| world.nodes.iter().all(|other| engine.status(&other.id) == Some(Status::Alive)))
 }
 
 /// Run for some seconds, and return the nodes that have reported a clock.
