@@ -375,6 +375,7 @@ class _MemberThread(threading.Thread):
         finally:
             is_serving = self._serving.cancel()
         if is_serving and self._on_event is not None:
+            log.warning("a cluster member has left before `on_event` had handled all events")
             is_complete = self.cluster._has_lost_only_map = False
         return is_complete
 

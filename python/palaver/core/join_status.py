@@ -132,7 +132,7 @@ class JoinStatus:
 
     def _record_refusal(self, event: Refused) -> None:
         if event.why == CLOCKS_DIFFER:
-            log.warning("the cluster member %s has another time (%s): %s", event.node_id, event.why, CLOCK_CURE)
+            log.warning("clock skew with the cluster member %s (%s): %s", event.node_id, event.why, CLOCK_CURE)
             return
         self._refusal = event.why
         log.warning("a cluster member refuses the node %s, because %s: %s", event.node_id, event.why, _cure(event.why))

@@ -32,6 +32,8 @@ pub(super) struct Handover {
     begun_at: Option<Time>,
     /// Addresses of holders that have left, and may return without seeds. The latest is first.
     former_holders: VecDeque<SocketAddr>,
+    /// Founder that this node has searched for last, and the end of that search.
+    search: Option<(NodeId, Time)>,
 }
 
 impl Engine {
@@ -51,13 +53,41 @@ impl Engine {
         let is_founder = peer.is_founder;
         // Release 0.7 does not report that it is a founder.
         if is_founder || (peer.is_holder && !self.seeds.may_found && self.seeds.configured.contains(&address)) {
-            let addresses = &mut self.map.handover.former_holders;
-            addresses.retain(|other| *other != address);
-            addresses.push_front(address);
-            addresses.truncate(MAX_FORMER_HOLDERS);
+            self.remember_former_holder(address);
         }
         if is_founder && self.staying_holders().all(|(other, peer)| other > self.id || !peer.reads_ages) {
-            self.watch_vacant_address(address, FOUNDER_SEARCH);
+            self.search_for_founder(*id, FOUNDER_SEARCH);
+        }
+    }
+
+    fn remember_former_holder(&mut self, address: SocketAddr) {
+        let addresses = &mut self.map.handover.former_holders;
+        addresses.retain(|other| *other != address);
+        addresses.push_front(address);
+        addresses.truncate(MAX_FORMER_HOLDERS);
+    }
+
+    /// Greet the address in a founder's last record until a member is there. A leaving holder passes this task on to its heirs.
+    pub(super) fn search_for_founder(&mut self, founder: NodeId, seconds: f64) {
+        if let Some(address) = self.vacant_address_of(&founder) {
+            let seconds = seconds.min(FOUNDER_SEARCH);
+            self.map.handover.search = Some((founder, self.clock.after(seconds)));
+            self.remember_former_holder(address);
+            self.watch_vacant_address(address, seconds);
+        }
+    }
+
+    fn vacant_address_of(&self, founder: &NodeId) -> Option<SocketAddr> {
+        let address = self.address(founder)?;
+        let mut others = self.peers.ids().iter().filter(|id| *id != founder);
+        (address != self.identity.address && !others.any(|id| self.address(id) == Some(address))).then_some(address)
+    }
+
+    fn pass_search_on(&mut self, heir: &NodeId) {
+        let Some((founder, until)) = self.map.handover.search else { return };
+        if self.clock.now < until && self.map_peer(heir).is_some_and(|peer| peer.reads_ages) {
+            let seconds = until.since(self.clock.now) as u64;
+            self.send_map(heir, &MapMessage::Search { founder, seconds }, Transport::Udp);
         }
     }
 
@@ -126,6 +156,7 @@ impl Engine {
         let heirs = self.target_rng.sample(&candidates, count);
         for id in &heirs {
             self.map.peers.entry(*id).and_modify(|peer| peer.is_heir = true);
+            self.pass_search_on(id);
         }
         heirs
     }

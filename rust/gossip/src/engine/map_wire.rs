@@ -14,6 +14,7 @@
 //! | 7 | sums | request id (8), 256 bucket sums (8 each) |
 //! | 8 | page request | request id (8), bucket bits (32), first and last key hash (16 each), known fingerprints (8 each) |
 //! | 9 | page | request id (8), last key hash that the page covers (16), entries |
+//! | 10 | search | id of a founder that has left (16), remaining seconds (8); not sent to release 0.7 |
 //!
 //! The header's first byte has its flags in the order of the fields, from the lowest bit. Release 0.7 reads only the first flag. With the
 //! highest bit, the entries are preceded by their number (8) and their ages (8 each).
@@ -64,6 +65,7 @@ pub(super) enum MapMessage {
     Sums { id: u64, sums: Vec<u64> },
     PageRequest { id: u64, buckets: BucketSet, range: RangeInclusive<KeyHash>, known: Vec<u64> },
     Page { id: u64, last: KeyHash, entries: MapBatch },
+    Search { founder: NodeId, seconds: u64 },
 }
 
 fn read<const N: usize>(bytes: &mut &[u8]) -> Result<[u8; N], Error> {
@@ -122,6 +124,7 @@ impl MapMessage {
             Self::Sums { .. } => 7,
             Self::PageRequest { .. } => 8,
             Self::Page { .. } => 9,
+            Self::Search { .. } => 10,
         }
     }
 
@@ -150,6 +153,10 @@ impl MapMessage {
                 out.extend(last.to_le_bytes());
                 write_entries(&mut out, entries, allows_ages);
             }
+            Self::Search { founder, seconds } => {
+                out.extend(founder.as_bytes());
+                out.extend(seconds.to_le_bytes());
+            }
         }
         out
     }
@@ -176,6 +183,7 @@ impl MapMessage {
                 Self::PageRequest { id, buckets, range, known: read_numbers(rest, count)? }
             }
             9 => Self::Page { id: read_number(rest)?, last: read_hash(rest)?, entries: read_entries(rest, flags)? },
+            10 => Self::Search { founder: NodeId::from_bytes(read(rest)?), seconds: read_number(rest)? },
             _ => return Err(Error::Decode("a message of the shared map has an unknown kind")),
         };
         let [is_loaded, reads_ages, is_founder, is_leaving] = [1, 2, 4, 8].map(|bit| flags & bit != 0);

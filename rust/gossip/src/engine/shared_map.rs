@@ -419,6 +419,7 @@ impl Engine {
                 self.send_map(sender, &MapMessage::Page { id, last, entries }, transport);
             }
             MapMessage::Page { id, last, entries } => self.handle_map_page(sender, id, last, entries, transport),
+            MapMessage::Search { founder, seconds } => self.search_for_founder(founder, seconds as f64),
         }
     }
 

@@ -524,6 +524,23 @@ fn the_last_holder_hands_the_map_to_a_founder_that_it_has_not_met_or_reports_the
 }
 
 #[test]
+fn a_founder_is_found_although_all_holders_were_replaced_in_its_absence() {
+    for seed in seeds() {
+        let world = World::new(configuration(None, false), LinkQuality::default(), 4, 1, seed);
+        let mut cluster = Cluster { world, maps: BTreeMap::new() };
+        cluster.start(0, []);
+        cluster.write(0, 0..10, Some(b"kept"));
+        for node in 1..4 {
+            cluster.start(node, [node - 1]);
+            assert!(cluster.leave(node - 1));
+        }
+        cluster.world.lose_disk(0);
+        cluster.start(0, []);
+        assert_eq!(cluster.key_count(0), 10, "seed {seed}");
+    }
+}
+
+#[test]
 fn a_departure_hands_over_the_entries_of_a_crashed_writer() {
     for seed in seeds() {
         let mut cluster = Cluster::new(3, seed);
