@@ -35,6 +35,7 @@ from palaver.storage.disk_threads import on_disk
 from palaver.storage.file_owner import explain_file_error
 from palaver.storage.unreadable import logging_set_aside
 from palaver.tasks import cancel_and_wait, run_in_daemon_thread
+from palaver.timeouts import timeout_after
 
 log = logging.getLogger(__name__)
 
@@ -350,7 +351,7 @@ class ClusterMember:
         self._stop_tasks()
         # The driver may have stopped itself. It also waits for its last write, as `close` will again.
         with suppress(StoppedError, TimeoutError):
-            async with asyncio.timeout(self.settings.leave_seconds + LAST_WRITE_SECONDS):
+            async with timeout_after(self.settings.leave_seconds + LAST_WRITE_SECONDS):
                 await run_in_daemon_thread(self.manager.leave, timeout=self.settings.leave_seconds)
         self._handle_events()
         return self._acknowledged

@@ -51,6 +51,7 @@ class VoterFile:
                 "PRAGMA synchronous=FULL; PRAGMA journal_mode=WAL; PRAGMA journal_size_limit=-1;"
                 f"PRAGMA wal_autocheckpoint={CHECKPOINT_PAGES}; PRAGMA wal_checkpoint"
             )
+            self._database.execute("PRAGMA temp_store=MEMORY")  # a container may have no writable /tmp
             self._stamp: int = self._database.execute("PRAGMA application_id").fetchone()[0]
             self._reserve_space()
             self._opened = {file: file.stat() for file in (path, _wal_of(path))}

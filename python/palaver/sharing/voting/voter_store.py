@@ -161,7 +161,7 @@ class VoterStore:
             if not self._error:
                 log.warning("this node cannot store its votes, and does not vote", extra={"error": str(error)})
             self._unwritten, self._waiting = rows | self._unwritten, waiting + self._waiting
-            self._error = error.strerror or str(error)
+            self._error = f"{error.filename}: {error.strerror}" if error.filename else str(error)
             self._later(RETRY_SECONDS, self._start)
         else:
             self._soon(partial(self._finish, waiting, voter))
