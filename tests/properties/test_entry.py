@@ -106,6 +106,7 @@ class Disagreement(AssertionError):
 class EntryCluster(Cluster):
     client = WaitingClient
     tick = 0.1
+    uses_system_clocks = True
 
     @property
     def wall(self) -> float:
@@ -113,7 +114,6 @@ class EntryCluster(Cluster):
 
     def skip(self, seconds: float) -> None:
         """Move the wall clocks of all nodes, which is much faster than simulating that time."""
-        self.use_system_clocks()
         self.skews = {name: self.skews.get(name, 0.0) + seconds for name in self.nodes}
 
     def token(self, identity: str, role: Any = "participant", ttl_seconds: float = 20_000, **grants: Any) -> str:
