@@ -1,6 +1,6 @@
 """Soak test of operations: the chart's pods are added, drained, cloned, restored and restarted while clients hold leases.
 
-Their disks also fill up, slow down and hang, and their tickets expire.
+The machines' disks also fill up, slow down and hang, and their tickets expire.
 
     make soak-operations                                    # 36 sequences that follow those of the release tests
     make soak-operations ARGS="--first 7 --count 1"         # repeat one seed

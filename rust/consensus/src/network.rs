@@ -140,7 +140,7 @@ impl Network {
 
 /// Return whether a request only asks if this voter has voted in a later term, and the answer is no.
 ///
-/// That answer promises nothing, so it need not wait for the disk. A leader that was elected after this disk had failed knows of
+/// The reply promises nothing, so it need not wait for the disk. A leader that was elected after this disk had failed knows of
 /// no matching entry, and therefore sends such heartbeats.
 fn is_bare_heartbeat(request: &AppendEntriesRequest<Types>, storage: &Storage) -> bool {
     request.entries.is_empty() && request.prev_log_id.is_none() && Some(request.vote) >= storage.vote()
