@@ -189,6 +189,7 @@ class _Webhooks(TypedDict, total=False):
     timeout_seconds: float | str
     deadline_seconds: float | str
     format: str
+    refused: str
 
 class _Cluster(TypedDict, total=False):
     enabled: bool | str
@@ -407,6 +408,7 @@ _Settings = TypedDict(
         "webhooks.timeout_seconds": float | str,
         "webhooks.deadline_seconds": float | str,
         "webhooks.format": str,
+        "webhooks.refused": str,
         "cluster.enabled": bool | str,
         "cluster.name": str | PathLike[str],
         "cluster.host": str | PathLike[str],
@@ -590,6 +592,7 @@ _SettingName: TypeAlias = Literal[
     "webhooks.timeout_seconds",
     "webhooks.deadline_seconds",
     "webhooks.format",
+    "webhooks.refused",
     "cluster.enabled",
     "cluster.name",
     "cluster.host",

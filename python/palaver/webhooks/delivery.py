@@ -24,7 +24,7 @@ MAX_CONCURRENT_REQUESTS: Final = 16
 """Maximum number of concurrent requests to one receiver. Sufficient for 1,000 events per second at 16 ms each."""
 
 DISCARDED_HELP: Final = (
-    "Events discarded because they were older than webhooks.deadline_seconds, or because the queue was full."
+    "Events discarded because of webhooks.deadline_seconds or webhooks.refused, or because the queue was full."
 )
 """Description of the metric for discarded events."""
 
@@ -37,6 +37,14 @@ MarkDone = Callable[[tuple[str, int]], None]
 
 class ReceiverUnavailable(PalaverError):
     """Error for an unreachable receiver. Events do not expire because of this error."""
+
+
+class EventRefused(PalaverError):
+    """Error for an answer that may concern only this event. After so many `attempts`, later events may overtake the event."""
+
+    def __init__(self, reason: str, attempts: int) -> None:
+        super().__init__(reason)
+        self.attempts = attempts
 
 
 class EventSender(ABC):
@@ -85,8 +93,11 @@ class EventSender(ABC):
         """Connect to the receiver and deliver events until cancelled."""
 
     @abstractmethod
-    async def _send(self, body: bytes) -> str:
-        """Send an event, and return the reason of a failure or "". Raises ReceiverUnavailable."""
+    async def _send(self, body: bytes) -> str | None:
+        """Send an event. Return the reason of a failure, "" after a success, or None if there was nothing to send.
+
+        Raises ReceiverUnavailable or EventRefused.
+        """
 
     def _pause_until(self, until: float) -> None:
         """Pause all deliveries to the receiver until the time `until`, in seconds of the monotonic clock."""
@@ -118,29 +129,54 @@ class EventSender(ABC):
                 await self._wake.wait()
 
     async def _deliver(self, number: int) -> None:
-        fields = {"to": self.receiver_name, "number": number}
+        if self.queue.has_arrived(number):
+            self._note_success(number)
+            return
         try:
             body = await self._read_event(number)
-            failure = "" if body is None else await self._send(body)
+            failure = None if body is None else await self._send(body)
         except ReceiverUnavailable:
             self.failed += 1
             self.queue.put_back(number)
-            return
+        except EventRefused as refusal:
+            is_discarded = self.queue.refused(number, time.monotonic(), time.time(), refusal.attempts)
+            self._note_failure(number, str(refusal), is_discarded)
         except ProtocolError as error:  # the event cannot be read
-            body, failure = None, str(error)
+            self._retry(number, str(error))
         except Exception:
+            fields = {"to": self.receiver_name, "number": number}
             log.exception("%s could not be sent", self.event_description, extra=fields)
-            body, failure = None, "internal"
-        self.failure = failure
-        if not failure:
-            self.sent += body is not None
-            self.discarded += body is None  # dropped from the journal, which has a limited size
-            self.queue.delivered(number)
+            self._retry(number, "internal")
+        else:
+            if failure is None:
+                self._remove_unsent(number, is_lost=body is None)
+            elif failure:
+                self._retry(number, failure)
+            else:
+                self._note_success(number)
+
+    def _note_success(self, number: int) -> None:
+        self.failure = ""
+        if self.queue.accepted(number):
+            self.sent += 1
             self._settle((self.receiver, number))
-            return
+
+    def _remove_unsent(self, number: int, is_lost: bool) -> None:
+        """Remove an event that the receiver's format lacks, or that `is_lost` because the journal has a limited size."""
+        self.sent += not is_lost
+        self.discarded += is_lost
+        self.queue.delivered(number)
+        self._settle((self.receiver, number))
+
+    def _retry(self, number: int, failure: str) -> None:
+        self._note_failure(number, failure, self.queue.failed(number, time.monotonic(), time.time()))
+
+    def _note_failure(self, number: int, failure: str, is_discarded: bool) -> None:
+        self.failure = failure
         self.failed += 1
-        log.warning("%s was not delivered", self.event_description, extra=fields | {"reason": failure})
-        if self.queue.failed(number, time.monotonic(), time.time()):
+        fields = {"to": self.receiver_name, "number": number, "reason": failure}
+        log.warning("%s was not delivered", self.event_description, extra=fields)
+        if is_discarded:
             self.discarded += 1
             self._settle((self.receiver, number))
             log.error("%s was discarded after too many failed attempts", self.event_description, extra=fields)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import time
+from collections import deque
 from collections.abc import Callable, Sequence
 from email.utils import parsedate_to_datetime
 from http import HTTPStatus
@@ -13,7 +14,7 @@ from palaver.net.http_client import HttpClient
 from palaver.net.outgoing import RequestFailed
 from palaver.server.signature import signature_headers
 from palaver.settings import WebhookSettings
-from palaver.webhooks.delivery import MAX_CONCURRENT_REQUESTS, EventSender, MarkDone, ReadEvent
+from palaver.webhooks.delivery import MAX_CONCURRENT_REQUESTS, EventRefused, EventSender, MarkDone, ReadEvent
 
 EventConverter = Callable[[bytes], Sequence[bytes]]
 """Function that converts an encoded event to the webhooks that a receiver expects for it: none, one or several."""
@@ -29,6 +30,13 @@ Until a webhook has been accepted, this status makes the node try the signature 
 BUSY: Final = frozenset({HTTPStatus.TOO_MANY_REQUESTS, HTTPStatus.SERVICE_UNAVAILABLE})
 MAX_RETRY_AFTER_SECONDS: Final = 3_600.0
 """Upper limit for Retry-After, in seconds. A longer value is probably a mistake, and events have a deadline."""
+REFUSAL_ATTEMPTS: Final = {
+    **dict.fromkeys({*range(400, 500), HTTPStatus.NOT_IMPLEMENTED} - {HTTPStatus.REQUEST_TIMEOUT, *BUSY}, 1),
+    INTERNAL_ERROR: 5,
+}
+"""Attempts before later events may overtake a refused one, by status, as at LiveKit's server. Other statuses mean an outage."""
+MAX_ACCEPTED_PARTS: Final = 1_000
+"""Number of accepted webhooks that are remembered because another webhook of their event has failed. Older ones are repeated."""
 
 
 class HttpEventSender(EventSender):
@@ -56,6 +64,9 @@ class HttpEventSender(EventSender):
         self._url = url
         self._sign = sign
         self._convert = convert
+        self._skips_refused = settings.refused == "skip" or (settings.refused == "auto" and convert is not None)
+        self._accepted_parts: deque[int] = deque(maxlen=MAX_ACCEPTED_PARTS)
+        """Hashes of accepted webhooks that a retry of their event omits."""
         self._accepted_variant: int | None = None
         """Index of the variant of the signing secret (with or without quotes and white space) that the receiver accepted last."""
         self._client = HttpClient(MAX_CONCURRENT_REQUESTS)
@@ -66,15 +77,27 @@ class HttpEventSender(EventSender):
         finally:
             await self._client.close()
 
-    async def _send(self, body: bytes) -> str:
-        for webhook in [body] if self._convert is None else self._convert(body):
-            if failure := await self._send_signed(webhook):
+    async def _send(self, body: bytes) -> str | None:
+        webhooks = [body] if self._convert is None else self._convert(body)
+        if len(webhooks) > 1:
+            webhooks = [webhook for webhook in webhooks if hash(webhook) not in self._accepted_parts]
+        accepted, refusal = [], None
+        for webhook in webhooks:
+            status, failure = await self._send_signed(webhook)
+            if not failure:
+                accepted.append(webhook)
+            elif self._skips_refused and status in REFUSAL_ATTEMPTS:
+                refusal = EventRefused(failure, REFUSAL_ATTEMPTS[status])
+            else:
                 return failure
-        return ""
+        if refusal is not None:
+            self._accepted_parts.extend(map(hash, accepted))
+            raise refusal
+        return "" if webhooks else None
 
-    async def _send_signed(self, body: bytes) -> str:
+    async def _send_signed(self, body: bytes) -> tuple[int, str]:
         signatures = self._sign(body)
-        failure = ""
+        status, failure = 0, ""
         for attempt in range(len(signatures)):
             variant = ((self._accepted_variant or 0) + attempt) % len(signatures)
             status, failure = await self._post(body, signatures[variant])
@@ -82,7 +105,7 @@ class HttpEventSender(EventSender):
                 self._accepted_variant = variant
             if status not in SIGNATURE_REJECTED and (status != INTERNAL_ERROR or self._accepted_variant is not None):
                 break
-        return failure
+        return status, failure
 
     async def _post(self, body: bytes, signature: str) -> tuple[int, str]:
         """Return the status (0: no reply) and the reason of a failure, which is empty after a success."""

@@ -24,6 +24,8 @@ class WebhookReceiver:
         self.url = ""
         self.status = 200
         """HTTP status of the reply. If negative, the server never replies."""
+        self.statuses: dict[str, int] = {}
+        """Exceptions from `status`, by the type of the event."""
         self.retry_after = ""
         self.taken: list[dict[str, Any]] = []
         """Accepted events."""
@@ -35,11 +37,13 @@ class WebhookReceiver:
         claims = jwt.decode(request.headers["Authorization"], self.secret, ["HS256"], issuer=KEY_ID)
         assert base64.b64decode(claims["sha256"]) == hashlib.sha256(body).digest()
         assert request.content_type == "application/webhook+json"
-        (self.taken if self.status == 200 else self.refused).append(json.loads(body))
+        event = json.loads(body)
+        status = self.statuses.get(event["event"], self.status)
+        (self.taken if status == 200 else self.refused).append(event)
         self._changed.set()
-        if self.status < 0:
+        if status < 0:
             await asyncio.Event().wait()
-        return web.Response(status=self.status, headers={"Location": "/elsewhere", "Retry-After": self.retry_after})
+        return web.Response(status=status, headers={"Location": "/elsewhere", "Retry-After": self.retry_after})
 
     async def wait_for_events(self, *, taken: int = 0, refused: int = 0) -> list[dict[str, Any]]:
         """Wait for this number of accepted and refused events. Return the accepted ones."""

@@ -11,10 +11,11 @@ from aiohttp import web
 
 from harness.apps.web_app import serve_application
 from harness.apps.webhook_receiver import webhook_receiver
-from harness.clients.raw_client import CALL_EVENTS, connected_client, joined_client
+from harness.clients.raw_client import CALL_EVENTS, connected_client, join_publish_and_leave, joined_client
 from harness.livekit.client import python_client
 from harness.livekit.server_sdks import SERVER_SDKS, with_each_sdk
 from harness.processes.cluster import process_cluster
+from harness.processes.counters import assert_metrics
 from harness.processes.node import running_node
 from harness.processes.settings import KEY_ID, SECRET
 from harness.rtc.encoder import encoder
@@ -88,3 +89,42 @@ async def test_livekit_webhooks_name_the_loss_of_a_media_node_as_the_reason_of_a
                 cluster.nodes["a"].process.send_signal(signal.Signals[fault])
                 await wait_until(lambda: len(reasons()) == 2, "both have left")
             assert reasons() == {"lena": "MIGRATION", "stage": "MEDIA_FAILURE"}
+
+
+def node_with_receiver(receiver, **webhooks):
+    webhooks = {"urls": (receiver.url,), "key": KEY_ID, "format": "livekit"} | webhooks
+    return running_node(webhooks=webhooks, media={"embedded": False})
+
+
+@pytest.mark.parametrize(
+    ("status", "settings"),
+    [(422, {}), pytest.param(500, {}, marks=pytest.mark.release), (422, {"format": "palaver", "refused": "skip"})],
+)
+async def test_receiver_that_refuses_one_webhook_gets_the_others(status, settings) -> None:
+    async with webhook_receiver() as receiver, node_with_receiver(receiver, **settings) as node:
+        receiver.statuses["room_started"] = status
+        await join_publish_and_leave(node)
+        assert [event["event"] for event in await receiver.wait_for_events(taken=5)] == CALL_EVENTS[1:]
+        await assert_metrics(node.http, {"palaver_webhooks_given_up_total": 1, "palaver_webhooks_pending": 0})
+
+
+@pytest.mark.parametrize(("status", "settings"), [(502, {}), (422, {"refused": "wait"}), (422, {"format": "palaver"})])
+async def test_later_webhooks_wait_unless_a_refusal_may_be_skipped(status, settings) -> None:
+    async with webhook_receiver() as receiver, node_with_receiver(receiver, **settings) as node:
+        receiver.statuses["room_started"] = status
+        await join_publish_and_leave(node)
+        await receiver.wait_for_events(refused=2)
+        receiver.statuses.clear()
+        assert [event["event"] for event in await receiver.wait_for_events(taken=6)] == CALL_EVENTS
+
+
+async def test_receiver_that_refuses_everything_for_a_while_gets_all_webhooks_afterwards() -> None:
+    async with webhook_receiver() as receiver, node_with_receiver(receiver) as node:
+        receiver.status = 404
+        async with joined_client(node, "alice") as alice:
+            await alice.call("updatePeer", name="Alice")  # an event without a webhook says nothing about the receiver
+            await alice.call("leave")
+        await wait_until(lambda: "room_finished" in [event["event"] for event in receiver.refused], "all are refused")
+        receiver.status = 200
+        names = [event["event"] for event in await receiver.wait_for_events(taken=4)]
+        assert names == ["room_started", "participant_joined", "participant_left", "room_finished"]
