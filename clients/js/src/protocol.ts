@@ -392,6 +392,12 @@ export interface DtlsParameters {
   fingerprints: (string | DtlsFingerprint)[];
 }
 
+/** Options of a recording that only LiveKit's Egress service sets. */
+export interface EgressOptions {
+  /** Whether the background is white. */
+  light?: boolean | undefined;
+}
+
 export type Empty = Record<string, never>;
 
 /** Simulcast layer, with the fields of W3C RTCRtpEncodingParameters. */
@@ -823,6 +829,7 @@ export interface Mix {
   hasStore?: boolean | undefined;
   /** Number of admin requests that have repeated failed steps. */
   retries?: number | undefined;
+  egress?: EgressOptions | null | undefined;
 }
 
 /** Name and encoding of the mix of a recording. */

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Annotated
 
+import msgspec
 from msgspec import Meta
 
 from palaver.admin.operation import Operation, OperationCall
@@ -14,7 +15,7 @@ from palaver.features.recording.controller import RecordingController
 from palaver.features.recording.state import RecordingState, requested_id
 from palaver.protocol.methods.producer import ChangedFlagResult
 from palaver.protocol.methods.recording import StartRecording
-from palaver.protocol.mixes import Channels, Format, Labels, Mix, Mp4Options
+from palaver.protocol.mixes import Channels, EgressOptions, Format, Labels, Mix, Mp4Options
 from palaver.protocol.object_store import S3Store
 from palaver.protocol.types import Params, Result
 from palaver.records.write_queue import Deferred, then
@@ -85,6 +86,10 @@ class RecordingsApi:
             Operation("GET", "/v1/mixes", "listMixes",
                       "List the recordings that give a mix, oldest first.", self.list_mixes, MixPage, MixQuery),
         )  # fmt: skip
+        self.egress_operation = Operation(
+            "POST", "/rooms/{room}/egress", "startEgress", "", self.start, StartRecordingResult, body=StartRecordingBody
+        )
+        """`startRecording` under a name that release 0.7 refuses, for requests whose `EgressOptions` it would ignore."""
 
     def start(self, call: OperationCall) -> Deferred[StartRecordingResult]:
         room = self._administration.find_room(call.path["room"])
@@ -97,6 +102,7 @@ class RecordingsApi:
             channels=call.body.channels,
             labels=call.body.labels,
             key=call.door_arguments.get("key", ""),
+            egress=msgspec.json.decode(call.door_arguments.get("egress", "null"), type=EgressOptions | None),
         )
         result = StartRecordingResult(has_started, room.part(RecordingState).mix if has_started else None)
         return then(self._recordings.wait_until_stored(requested_id(room)), lambda _: result)

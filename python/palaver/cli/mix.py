@@ -43,6 +43,7 @@ def mix(
     for_node: Annotated[
         bool, typer.Option(help="Run as started by a node: replace the result of an interrupted run.", hidden=True)
     ] = False,
+    egress: Annotated[str, typer.Option(metavar="JSON", help="Options of a LiveKit egress.", hidden=True)] = "{}",
     json: Json = False,
     verbose: Verbose = False,
 ) -> None:
@@ -57,7 +58,7 @@ def mix(
     import msgspec
 
     from palaver.observe.child_processes import lower_priority
-    from palaver.protocol.mixes import DEFAULT_FILE, Mp4Options, encoding_problem, format_of
+    from palaver.protocol.mixes import DEFAULT_FILE, EgressOptions, Mp4Options, encoding_problem, format_of
     from palaver.recording.mixing.mixer import NothingRecorded, mix_recording
 
     try:
@@ -82,7 +83,15 @@ def mix(
     lower_priority()
     try:
         result = mix_recording(
-            folder, target, layout, options, print_progress, channels=channels, labels=labels, for_node=for_node
+            folder,
+            target,
+            layout,
+            options,
+            print_progress,
+            channels=channels,
+            labels=labels,
+            for_node=for_node,
+            egress=msgspec.json.decode(egress, type=EgressOptions),
         )
     except NothingRecorded:
         if json:

@@ -50,11 +50,15 @@ def create_admin(node: NodeParts) -> NodeAdminService:
     nodes, door_api, finished = node.other_nodes, node.door_api, node.finished_recordings
     participants = ParticipantsApi(plane.moves, door_api.execute)
     room_api = RoomsApi(sessions, administration, nodes)
+    recordings = RecordingsApi(
+        administration, plane.sessions.features.get(Recordings).controller, node.recorders.mixes.current
+    )
     # Only other nodes, other protocols and the application may call these operations.
     internal_operations = (
         *node.doors.operations,
         *node.agents.operations,
         *participants.internal_operations,
+        recordings.egress_operation,
         node.recorders.mixes.part_operation,
         *finished.internal_operations,
         *finished.operations,
@@ -65,9 +69,6 @@ def create_admin(node: NodeParts) -> NodeAdminService:
     events = EventsApi(sessions.rooms, webhooks, nodes)
     refusals = RefusedJoinsApi(plane.refused_joins.recent, nodes)
     agents = AgentsApi(administration, sessions)
-    recordings = RecordingsApi(
-        administration, plane.sessions.features.get(Recordings).controller, node.recorders.mixes.current
-    )
     feature_operations = (
         *InvitationsApi(administration).operations,
         *recordings.operations,

@@ -72,6 +72,12 @@ class Mp4Options(Result, forbid_unknown_fields=True):
     sample_rate: Literal[16000, 24000, 32000, 44100, 48000] = 48000
 
 
+class EgressOptions(Result):
+    """Options of a recording that only LiveKit's Egress service sets."""
+
+    light: Annotated[bool, Meta(description="Whether the background is white.")] = False
+
+
 class Period(Result):
     """Period of time, in seconds since the Unix epoch."""
 
@@ -136,6 +142,7 @@ class Mix(Result):
         False
     )
     retries: Annotated[int, Meta(description="Number of admin requests that have repeated failed steps.")] = 0
+    egress: EgressOptions | None = None
 
     def merge_parts(self, parts: Iterable[RecordingPart]) -> None:
         """Add unknown parts, and replace known ones by later versions."""

@@ -106,6 +106,8 @@ class PartProcessor:
         options = msgspec.json.encode(replace(mix.mp4, file="")).decode()
         arguments = ["mix", str(folder), "--json", "--layout", mix.layout, "--to", str(target), "--mp4", options]
         arguments += ["--channels", mix.channels, "--labels" if mix.labels else "--no-labels", "--for-node"]
+        if mix.egress is not None:
+            arguments += ["--egress", msgspec.json.encode(mix.egress).decode()]
         report: dict[str, Any] = {"event": ""}
         last_text = ""
         async with _process("palaver", *arguments, stderr=STDOUT) as process:

@@ -249,6 +249,13 @@ class RecordingPart(TypedDict):
     """Uploaded files, beginning with the mixed one."""
 
 
+class EgressOptions(TypedDict):
+    """Options of a recording that only LiveKit's Egress service sets."""
+
+    light: NotRequired[bool]
+    """Whether the background is white."""
+
+
 class Mix(TypedDict):
     """Status of a recording. Times are seconds since the Unix epoch."""
 
@@ -296,6 +303,7 @@ class Mix(TypedDict):
     """Whether the recording had a store for its upload when it began."""
     retries: NotRequired[int]
     """Number of admin requests that have repeated failed steps."""
+    egress: NotRequired[EgressOptions]
 
 
 class WebhookJob(TypedDict):

@@ -245,9 +245,11 @@ async def test_any_node_starts_lists_and_stops_a_livekit_egress(tmp_path: Path) 
             assert (info.status, info.error) == (api.EGRESS_ABORTED, "the recording was stopped before it began")
             assert not info.file_results
 
-            request = api.StartEgressRequest(room_name="room", template={"layout": "speaker"}, outputs=[{"file": {}}])
+            request = api.StartEgressRequest(
+                room_name="room", template={"layout": "speaker-light"}, outputs=[{"file": {}}]
+            )
             second = await egress.start_egress(request)
-            assert second.room_composite.layout == "speaker"
+            assert second.room_composite.layout == "speaker-light"
             for id, code in (first, "failed_precondition"), ("EG_unknown", "not_found"):
                 with pytest.raises(api.TwirpError, match=code):
                     await egress.stop_egress(api.StopEgressRequest(egress_id=id))

@@ -13,7 +13,7 @@ from typer.testing import CliRunner
 from harness.rtc.mp4 import BLUE, GREEN, RED, Mp4, encoded_tone, encoded_video, needs_fonts
 from palaver.cli.app import build_app
 from palaver.client.recording import RecordingError
-from palaver.protocol.mixes import Layout, Mp4Options
+from palaver.protocol.mixes import EgressOptions, Layout, Mp4Options
 from palaver.recording.file_repair import repair_file
 from palaver.recording.mixing.layout import MAX_TILES, arrange
 from palaver.recording.mixing.mixer import NothingRecorded, mix_recording
@@ -92,6 +92,12 @@ def test_grid_layout_of_a_mixed_recording_follows_joins_mutes_screen_shares_and_
     assert shares(3.5) == pytest.approx([0, 0.25, 0], abs=0.05), "a camera that is off leaves no still image"
     assert shares(4.8) == pytest.approx([0, 0.03, 0.62], abs=0.025), "a still screen stays large"
     assert shares(5.5) == pytest.approx([1, 0, 0], abs=0.1)
+
+
+def test_light_layout_has_white_where_the_dark_one_has_black(call: Path, grid: Mp4, tmp_path: Path) -> None:
+    light = Mp4(Path(mix_recording(call, tmp_path / "a.mp4", "grid", SMALL, egress=EgressOptions(light=True)).path))
+    shares = [mp4.share(color, 1.5) for mp4 in (grid, light) for color in ((0, 0, 0), (255, 255, 255), RED)]
+    assert shares == pytest.approx([0.5, 0, 0.25, 0, 0.5, 0.25], abs=0.06)
 
 
 @needs_fonts

@@ -155,7 +155,7 @@ def test_format_of_an_audio_egress_follows_the_file_type_then_the_suffix_then_th
         ({"segment_outputs": [{}]}, "segment_outputs"),
         ({"image_outputs": [{}]}, "image_outputs"),
         ({"custom_base_url": "https://example.org"}, "custom_base_url"),
-        ({"layout": "grid-light"}, "grid-light"),
+        ({"layout": "carousel-light"}, "carousel-light"),
         ({"audio_only": True, "video_only": True}, "video_only"),
         ({"preset": "PASSTHROUGH"}, "PASSTHROUGH"),
         ({"advanced": {"width": 100_000}}, "advanced.width"),

@@ -344,6 +344,11 @@ export interface DtlsParameters {
     role: "active" | "actpass" | "auto" | "client" | "passive" | "server";
     fingerprints: (string | DtlsFingerprint)[];
 }
+/** Options of a recording that only LiveKit's Egress service sets. */
+export interface EgressOptions {
+    /** Whether the background is white. */
+    light?: boolean | undefined;
+}
 export type Empty = Record<string, never>;
 /** Simulcast layer, with the fields of W3C RTCRtpEncodingParameters. */
 export interface Encoding {
@@ -735,6 +740,7 @@ export interface Mix {
     hasStore?: boolean | undefined;
     /** Number of admin requests that have repeated failed steps. */
     retries?: number | undefined;
+    egress?: EgressOptions | null | undefined;
 }
 /** Name and encoding of the mix of a recording. */
 export interface Mp4Options {

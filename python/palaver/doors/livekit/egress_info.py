@@ -44,7 +44,9 @@ def egress_info(mix: Mix) -> dict[str, Any]:
         "endedAt": _nanoseconds(mix.ended),
         "roomComposite": {
             "roomName": mix.room,
-            "layout": "" if mix.layout == "audio" else mix.layout,
+            "layout": ""
+            if mix.layout == "audio"
+            else mix.layout + ("-light" if mix.egress and mix.egress.light else ""),
             "audioOnly": mix.layout == "audio",
             "audioMixing": AUDIO_MIXING[mix.channels],
             "videoOnly": not mix.mp4.audio,

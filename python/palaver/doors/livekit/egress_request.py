@@ -16,17 +16,19 @@ from livekit.protocol import models
 
 from palaver.doors.livekit.egress_info import AUDIO_MIXING
 from palaver.doors.livekit.twirp import TwirpError
-from palaver.protocol.mixes import Format, Layout, Mp4Options, encoding_problem, file_problem, format_of
+from palaver.protocol.mixes import EgressOptions, Format, Layout, Mp4Options, encoding_problem, file_problem, format_of
 from palaver.protocol.object_store import S3Store, key_problem
 
 LAYOUTS: Final[dict[str, Layout]] = {
     "": "grid",
     "grid": "grid",
     "grid-dark": "grid",
+    "grid-light": "grid",
     "speaker": "speaker",
     "speaker-dark": "speaker",
+    "speaker-light": "speaker",
 }
-"""Layout of a mix by LiveKit's name. The background of a mix is always dark."""
+"""Layout of a mix by LiveKit's name."""
 FILE_TYPES: Final[dict[int, Format]] = {api.MP4: "mp4", api.OGG: "ogg", api.MP3: "mp3"}
 AUDIO_CODECS: Final[dict[int, Format]] = {models.AAC: "mp4", models.OPUS: "ogg", models.AC_MP3: "mp3"}
 """Format of a mix for each audio codec."""
@@ -72,6 +74,7 @@ class RecordingRequest(NamedTuple):
     body: dict[str, Any]
     key: str
     """Key of the mix in a store."""
+    options: EgressOptions
 
 
 def as_room_composite(request: api.StartEgressRequest) -> api.RoomCompositeEgressRequest:
@@ -129,7 +132,7 @@ def recording_request(
     body: dict[str, Any] = {"mix": layout, "mp4": mp4, "channels": channels, **_store(request)}
     if not file:  # otherwise the suffix of the file selects the format
         body["format"] = format
-    return RecordingRequest(body, key)
+    return RecordingRequest(body, key, EgressOptions(light=request.layout.endswith("-light")))
 
 
 def _store(request: api.RoomCompositeEgressRequest) -> dict[str, Any]:

@@ -15,6 +15,7 @@ from palaver.protocol.methods.room_admin import (
 )
 from palaver.protocol.mixes import (
     Channels,
+    EgressOptions,
     Format,
     LayoutOrNone,
     Mix,
@@ -64,6 +65,7 @@ class RecordingController:
         channels: Channels = "mixed",
         labels: bool = True,
         key: str = "",
+        egress: EgressOptions | None = None,
         actor: Principal = OPERATOR,
     ) -> bool:
         """Start to record a room, and return False if it is recorded already.
@@ -99,7 +101,7 @@ class RecordingController:
         if format != format_of(mp4.file):
             mp4 = replace(mp4, file=f"{id}/{default_file(format)}")
         status = Mix(id, room.id, room.log.epoch, layout, mp4, "starting", now, now, channels=channels, labels=labels)
-        status.key, status.has_store = key, has_store
+        status.key, status.has_store, status.egress = key, has_store, egress
         if has_store:
             _check_object_keys(status, store, self.settings.recording.s3_prefix)
         if reason := self.check_capacity():

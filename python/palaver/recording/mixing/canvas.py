@@ -11,9 +11,9 @@ from av.video.reformatter import VideoReformatter
 from palaver.recording.mixing.layout import Box
 from palaver.recording.recording_folder import LiveStream
 
-BLACK: Final = 16
-PLACEHOLDER: Final = 48
-"""Luma of a tile without video."""
+DARK: Final = 16, 48
+"""Luma of the background, and of a tile without video."""
+LIGHT: Final = 235, 200
 NO_COLOR: Final = 128
 """Chroma of black, white and grey."""
 
@@ -34,18 +34,19 @@ class _Tile:
 class Canvas:
     """Picture in YUV 4:2:0 that is kept between frames, so that only the tiles with a new video frame are drawn."""
 
-    def __init__(self, width: int, height: int, render_label: RenderLabel | None) -> None:
+    def __init__(self, width: int, height: int, render_label: RenderLabel | None, *, is_light: bool = False) -> None:
+        self._background, self._placeholder = LIGHT if is_light else DARK
         self._render_label = render_label
         self._box = Box(0, 0, width, height)
         self._strides = [plane.line_size for plane in VideoFrame(width, height, "yuv420p").planes]
         self._planes = [bytearray(stride * (height >> bool(index))) for index, stride in enumerate(self._strides)]
         self._tiles: dict[LiveStream, _Tile] = {}
-        self._fill(self._box, BLACK)
+        self._fill(self._box, self._background)
 
     def set_layout(self, boxes: Mapping[LiveStream, Box]) -> None:
         if boxes != {stream: tile.box for stream, tile in self._tiles.items()}:
             self._tiles = {stream: _Tile(box) for stream, box in boxes.items()}
-            self._fill(self._box, BLACK)
+            self._fill(self._box, self._background)
 
     def draw(self, stream: LiveStream, frame: VideoFrame | None) -> None:
         """Show a frame in the tile of a stream, or a placeholder if `frame` is None."""
@@ -54,11 +55,11 @@ class Canvas:
             return
         area = tile.box.fit(16, 9) if frame is None else tile.box.fit(frame.width, frame.height)
         if area != tile.area:
-            self._fill(tile.box, BLACK)
+            self._fill(tile.box, self._background)
             tile.label = self._render_label(stream, area.width, area.height) if self._render_label else None
         tile.area, tile.frame = area, frame
         if frame is None:
-            self._fill(area, PLACEHOLDER)
+            self._fill(area, self._placeholder)
         else:
             self._copy(tile.scaler.reformat(frame, area.width, area.height, "yuv420p", threads=1), area)
         if label := tile.label:

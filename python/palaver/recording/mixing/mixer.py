@@ -25,7 +25,7 @@ from msgspec import Struct
 
 from palaver.client.recording import RecordingError
 from palaver.net.cpu_usage import CpuQuotas
-from palaver.protocol.mixes import RESERVED_BYTES, Channels, Format, Layout, Mp4Options, format_of
+from palaver.protocol.mixes import RESERVED_BYTES, Channels, EgressOptions, Format, Layout, Mp4Options, format_of
 from palaver.recording import part_folder
 from palaver.recording.mixing.audio_decoder import RATE
 from palaver.recording.mixing.audio_mixer import AudioMixer, Side, level
@@ -76,6 +76,7 @@ def mix_recording(
     channels: Channels = "mixed",
     labels: bool = True,
     for_node: bool = False,
+    egress: EgressOptions | None = None,
 ) -> MixResult:
     """Mix a recording into `target`, or into a numbered file beside it if `target` exists. Raise RecordingError.
 
@@ -111,6 +112,7 @@ def mix_recording(
                 options=options,
                 channels=channels,
                 labels=labels,
+                is_light=egress is not None and egress.light,
                 pacer=pacer,
                 report_missing=missing.setdefault,
             )
@@ -148,6 +150,7 @@ class _Mixer:
         options: Mp4Options,
         channels: Channels,
         labels: bool,
+        is_light: bool,
         pacer: CpuPacer,
         report_missing: Callable[[str], Any],
     ) -> None:
@@ -171,7 +174,7 @@ class _Mixer:
         self._arranged_for = self._speakers.speaker, self._speakers.recent
         """Speakers for whom `_tiles` was computed."""
         render = functools.partial(render_label, report_missing=report_missing)
-        self._canvas = Canvas(options.width, options.height, render if labels else None)
+        self._canvas = Canvas(options.width, options.height, render if labels else None, is_light=is_light)
         self._audio_mixer = AudioMixer()
         self._frames = 0
         self._video = None if layout == "audio" else _add_video(output, options, pacer.threads)
