@@ -136,6 +136,7 @@ class _Rooms(TypedDict, total=False):
     call: str
     agents: Sequence[str]
     listed_peers: int | str
+    departure_seconds: float | str
 
 class _Auth(TypedDict, total=False):
     keys: Mapping[str, str] | str
@@ -363,6 +364,7 @@ _Settings = TypedDict(
         "rooms.call": str,
         "rooms.agents": Sequence[str],
         "rooms.listed_peers": int | str,
+        "rooms.departure_seconds": float | str,
         "auth.keys": Mapping[str, str] | str,
         "auth.jwks": Sequence[str],
         "auth.jwks_seconds": float | str,
@@ -547,6 +549,7 @@ _SettingName: TypeAlias = Literal[
     "rooms.call",
     "rooms.agents",
     "rooms.listed_peers",
+    "rooms.departure_seconds",
     "auth.keys",
     "auth.jwks",
     "auth.jwks_seconds",

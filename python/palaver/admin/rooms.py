@@ -54,6 +54,8 @@ from palaver.signaling.admission import check_data
 
 SEARCH_BATCH: Final = 1000
 """Number of room names that a search compares before it yields to the event loop."""
+FOR_LIVEKIT: Final = "forLiveKit"
+"""Door argument of `openRoom` that gives a new room LiveKit's defaults."""
 ONLY_OPEN: Final = "onlyOpen"
 """Door argument of `listRooms` that omits prepared rooms which are not open."""
 
@@ -213,6 +215,8 @@ class RoomsApi:
         id, body = call.new_room, call.body or OpenRoomBody()
         options = asdict(RoomOptions.read(body))
         plan = PreparedRoomSettings(body.attributes, empty_seconds=body.empty_s, wait_seconds=body.wait_s, **options)
+        if FOR_LIVEKIT in call.door_arguments:
+            plan = self._administration.sessions.with_departure(plan)
         self._administration.prepared.open(id, plan, body.wait_s, principal_of(call.caller))
         return self._view(id)
 

@@ -132,7 +132,7 @@ def room_view(room: Room, nodes: ClusterAdminClient | None = None, prepared: Pre
         publishers=room.media.count_publishers(),
     )
     if room.plan is not None:
-        view.wait_s, view.empty_s = room.plan.wait_seconds, room.plan.empty_seconds
+        view.wait_s, view.empty_s = room.plan.wait_seconds, room.plan.closing_delay
     if nodes is not None:
         view.node, view.successor, view.term, view.since = astuple(nodes.location(room))
     return view

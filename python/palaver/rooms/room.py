@@ -413,7 +413,7 @@ class Room:
         for part in self.parts:
             part.describe_state(state)
         if self.plan is not None:
-            state.wait_s, state.empty_s = self.plan.wait_seconds, self.plan.empty_seconds
+            state.wait_s, state.empty_s = self.plan.wait_seconds, self.plan.closing_delay
         if participant is not None:
             state.grants, state.traits = participant.effective_grants, participant.traits
             state.producers = [producer.info for producer in participant.producers.values()]

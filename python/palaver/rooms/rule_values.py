@@ -102,6 +102,13 @@ class PreparedRoomSettings(RoomOptions, frozen=True, omit_defaults=True):
     """Time that the room stays open after the last participant has left, in seconds."""
     wait_seconds: float | None = None
     """Time for which a room that was opened in advance has waited for its first participant at most, in seconds."""
+    departure_seconds: float | None = None
+    """Default of `empty_seconds` in a room of LiveKit's clients or API. Unlike that field, it yields to the agents' setting."""
+
+    @property
+    def closing_delay(self) -> float | None:
+        """Time that the empty room stays open, in seconds. None: the node's setting."""
+        return self.departure_seconds if self.empty_seconds is None else self.empty_seconds
 
     def as_values(self) -> Values:
         return setting_values(self.attributes, self) | {LOCK: self.lock, PLAN: self}

@@ -13,6 +13,7 @@ from typing import Any, Final, Generic, Literal, Protocol, TypeVar, overload
 from zlib import crc32
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from palaver.construction import part_of_node
 from palaver.protocol.close_codes import CloseCode
@@ -32,7 +33,7 @@ from palaver.rooms.rights import ClaimOverrides, Claims, RoomConfigClaim, is_mod
 from palaver.rooms.room import Part, Room
 from palaver.rooms.room_timers import ParticipantUpdateThrottle, RoomTimers
 from palaver.rooms.rule_effects import RuleEnforcer
-from palaver.rooms.rule_values import PreparedRoomSettings
+from palaver.rooms.rule_values import PLAN, PreparedRoomSettings
 from palaver.rooms.rules.room_rules import NO_RULES, RuleChanges, RuleViews
 from palaver.rooms.session import REJOINED, IdentityIndex, MessageSink, RoomLog, SignalingSession
 from palaver.rooms.speakers import HOLD_SECONDS
@@ -280,6 +281,8 @@ class JoinRequest(Struct, frozen=True):
     traits: dict[str, str] | None = None
     previous_ticket: str = ""
     """Ticket of the lost session that the client replaces by itself, if any."""
+    is_livekit: bool = False
+    """Whether the client uses LiveKit's protocol."""
 
     @property
     def token_claims(self) -> Claims:
@@ -475,8 +478,7 @@ class SessionManager:
         if not is_checked:
             self.check_join(request)
         session, claims = request.session, request.claims
-        config = None if request.room.startswith(REGISTRY) else claims.room_config
-        room = self.rooms.get(request.room) or self._open(request.room, request.call, _preset_of(config))
+        room = self._room_for(request)
         is_unlisted = self.capacity.joins_audience(room, claims, request.publishes)
         if (duplicate := room.find_participant(claims.identity)) is not None:
             self.replace_session(duplicate, is_own=duplicate.session.has_holder(request.previous_ticket))
@@ -508,6 +510,25 @@ class SessionManager:
         session.cork(session.last_seq)
         session.awaits_join_reply = True
         return participant
+
+    def _room_for(self, request: JoinRequest) -> Room:
+        """Return the room of a join, and open it if necessary. A LiveKit client that comes first brings LiveKit's defaults."""
+        room = self.rooms.get(request.room)
+        if request.room.startswith(REGISTRY):
+            return room or self._open(request.room, request.call)
+        if room is None:
+            plan = _preset_of(request.claims.room_config)
+            room = self._open(request.room, request.call, self.with_departure(plan) if request.is_livekit else plan)
+        if request.is_livekit and not request.claims.job and all(map(room.is_owned, room.peer_of)):
+            plan = self.with_departure(room.plan)  # the room may be prepared, or opened for a move or an agent
+            if plan != room.plan:
+                room.decide({PLAN: plan}, "", None)
+        return room
+
+    def with_departure(self, plan: PreparedRoomSettings | None) -> PreparedRoomSettings:
+        """Return the settings of a room with the default for LiveKit's departure timeout."""
+        rooms = self.settings.rooms
+        return replace(plan or PreparedRoomSettings(), departure_seconds=rooms.empty_seconds or rooms.departure_seconds)
 
     def resume(
         self,
@@ -632,7 +653,7 @@ class SessionManager:
         if room.id in self.turns.operations:  # a merge may still add participants
             self.turns.after_operation(room.id, partial(self.close_if_empty, room))
             return
-        seconds = None if room.plan is None else room.plan.empty_seconds
+        seconds = None if room.plan is None else room.plan.closing_delay
         seconds = self.settings.rooms.empty_seconds if seconds is None else seconds
         if seconds > waited and not self.capacity.is_draining:
             self.room_timers.set(room, "empty", self.now() + seconds - waited)

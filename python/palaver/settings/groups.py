@@ -374,6 +374,11 @@ class RoomSettings(Struct, frozen=True, forbid_unknown_fields=True):
         "Listed participants beyond which newcomers join the audience, unless the room has `listedPeers`. 0: everybody is "
         "listed.",
     ] = 0
+    departure_seconds: Annotated[
+        RoomSeconds,
+        "Replaces an empty_seconds or agents.departure_seconds of 0 in rooms that LiveKit's clients or API open, so that a reload "
+        "does not end them. If empty_seconds is set, that is the default.",
+    ] = 20.0
 
 
 class MediaSettings(Struct, frozen=True, forbid_unknown_fields=True):

@@ -137,6 +137,9 @@ def read(
         reader.apply_domain_preset(state, environ, read_secret)
     if reader.problems:
         return None, reader.problems
+    given = reader.given_values()
+    if "rooms.empty_seconds" in given and "rooms.departure_seconds" not in given:
+        reader.values["rooms"]["departure_seconds"] = given["rooms.empty_seconds"]
     settings = msgspec.convert(reader.values, Settings)
     if files and settings.cluster.enabled and is_host_selector(settings.cluster.host):
         try:

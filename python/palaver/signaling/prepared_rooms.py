@@ -262,6 +262,8 @@ def _changes_of(rules: RoomRules, plan: PreparedRoomSettings) -> Values:
 
     Each copy of the room applies the change when it learns of it, so the values must be decided without an author.
     """
+    if rules.plan is not None:
+        plan = replace(plan, departure_seconds=rules.plan.departure_seconds)
     before, after = rules.plan.as_values() if rules.plan else {}, plan.as_values()
     changes = {key: after.get(key) for key in before | after if before.get(key) != after.get(key)}
     try:

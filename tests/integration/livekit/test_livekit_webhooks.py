@@ -35,7 +35,7 @@ async def test_webhook_receivers_of_the_livekit_sdks_accept_all_events(sdk: str)
 
     async with serve_application(web.post("/hook", receive)) as application:
         webhooks = {"urls": (f"{application}/hook",), "key": KEY_ID, "format": "livekit"}
-        parts = {"doors": {"livekit": True}, "rooms": {"empty_seconds": 0}, "media": {"embedded": False}}
+        parts = {"doors": {"livekit": True}, "rooms": {"departure_seconds": 0}, "media": {"embedded": False}}
         async with running_node(webhooks=webhooks, **parts) as node, SERVER_SDKS[sdk](node) as call:
             async with connected_client(node.url) as worker:  # its registry causes no webhooks
                 await worker.call("join", room="agents:bot", token=node.token("worker", agent=True, hidden=True))

@@ -20,6 +20,7 @@ from palaver.admin import AdminResponse
 from palaver.admin.callers import demotions_of, is_person
 from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.requests import AdminRequest
+from palaver.admin.rooms import FOR_LIVEKIT
 from palaver.admin.schemas import MAX_PAGE, ParticipantPage, ParticipantView, RoomPage, RoomView
 from palaver.doors.guard import AdmittedRequest
 from palaver.doors.livekit.data_packets import DEFAULT_TOPIC, data_of
@@ -162,7 +163,9 @@ class RoomService:
             body["maxPeers"] = request.max_participants
         if request.departure_timeout:
             body["emptyS"] = request.departure_timeout
-        view = await self._call("openRoom", RoomView, room=request.name, body=body, caller=caller)
+        view = await self._call(
+            "openRoom", RoomView, room=request.name, body=body, caller=caller, door_arguments={FOR_LIVEKIT: "true"}
+        )
         requested = {job.agent for job in view.agents}
         for job in jobs:
             if job["agent"] not in requested:
@@ -389,7 +392,7 @@ def describe_room(view: RoomView) -> Room:
         max_participants=as_uint32(view.max_peers or 0),
         num_participants=view.participants,
         num_publishers=view.publishers,
-        empty_timeout=as_uint32(view.wait_s or 0),
+        empty_timeout=as_uint32(WAIT_SECONDS if view.wait_s is None else view.wait_s),
         departure_timeout=as_uint32(view.empty_s or 0),
         enabled_codecs=[Codec(mime=mime) for mime in MIME_TYPES],
         creation_time=view.epoch // 1_000_000,  # epochs are Unix times in microseconds

@@ -157,8 +157,10 @@ class Agents(SignalingFeature):
 
     def departure_seconds(self, room: Room) -> float:
         """Return how long the agents of a room stay after their callers have left."""
-        seconds = None if room.plan is None else room.plan.empty_seconds
-        return self._sessions.settings.agents.departure_seconds if seconds is None else seconds
+        plan, configured = room.plan, self._sessions.settings.agents.departure_seconds
+        if plan is None or (configured and plan.empty_seconds is None):
+            return configured
+        return plan.closing_delay or 0.0
 
     def _dismiss_agent(self, room: Room, job: str, reason: str) -> None:
         if (agent := room.find_participant(job)) is not None:

@@ -263,6 +263,7 @@ class SessionHandler:
             int(self.wall() * 1000),
             params.traits,
             "" if params.previous is None else params.previous.ticket,
+            params.data_packets,
         )
         join_policy = self.join_policy
         is_preapproved = earlier_session is not None or (
