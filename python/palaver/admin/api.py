@@ -42,9 +42,12 @@ class AdminApi:
         operations: Iterable[Operation],
         notify_participants: Callable[[], None],
         nodes: ClusterAdminClient | None = None,
+        *,
+        wide_names: bool = False,
     ) -> None:
         """`notify_participants` sends pending events to clients after each operation. `nodes` is None without a cluster."""
         self._notify_participants = notify_participants
+        self.decode = partial(decode_request, wide_names=wide_names)
         self.why_unavailable: Callable[[], str | None] = lambda: None
         """Function that returns why the node refuses all operations outside NODE_PATHS, or None."""
         self._forwarder = None if nodes is None else RequestForwarder(nodes)
@@ -73,7 +76,7 @@ class AdminApi:
         is_change = operation.method != "GET" and not is_direct
         try:
             self.check_available(operation)
-            call = decode_request(operation, request)
+            call = self.decode(operation, request)
             if not self._forwarder or (response := await self._forwarder.forward(operation, request, call)) is None:
                 response = encode_result(operation, await operation.execute(call))
                 if self._forwarder and is_change:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.schemas import BanBody, BanPage, BanResult, LiftBanResult, PageQuery
 from palaver.admin.views import ban_view, first_page
+from palaver.protocol.text import check_name
 from palaver.records.write_queue import Deferred, then
 from palaver.signaling.administration import OPERATOR, ModerationService
 
@@ -26,6 +27,9 @@ class BansApi:
 
     def ban(self, call: OperationCall) -> Deferred[BanResult]:
         body: BanBody = call.body
+        check_name(body.identity, "$.identity", is_wide=call.wide_names)
+        if body.room is not None:
+            check_name(body.room, "$.room", is_wide=call.wide_names)
         banned = self._administration.ban(body.identity, body.room or "", body.ttl_s, body.reason, OPERATOR)
         return then(banned, lambda result: BanResult(ban_view(result[0]), result[1]))
 

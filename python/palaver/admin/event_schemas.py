@@ -8,7 +8,7 @@ from msgspec import Meta, Raw, field
 
 from palaver.admin import stream_position
 from palaver.admin.schemas import MAX_PAGE, PAGE, QueryParams
-from palaver.protocol.types import Result
+from palaver.protocol.types import MAX_WIDE_NAME, Result
 from palaver.protocol.webhooks import WebhookEvent
 
 
@@ -24,7 +24,7 @@ class EventPage(Result):
 
 
 class StreamQuery(QueryParams, frozen=True):
-    room: Annotated[str, Meta(max_length=128, description="Name of a room, to receive only its events.")] = ""
+    room: Annotated[str, Meta(max_length=MAX_WIDE_NAME, description="Name of a room, to receive only its events.")] = ""
     cluster: Annotated[bool, Meta(description="Whether to include all nodes of the cluster.")] = False
     after: Annotated[
         str,

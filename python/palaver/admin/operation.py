@@ -6,13 +6,14 @@ import inspect
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, Literal
 
-import msgspec
 from msgspec import Struct
 
 from palaver.admin.schemas import QueryParams
 from palaver.protocol.errors import ProtocolError
-from palaver.protocol.text import broken_rule
-from palaver.protocol.types import Name, Params
+from palaver.protocol.text import (
+    name_violation,
+)
+from palaver.protocol.types import Params
 from palaver.rooms.rights import Claims
 
 
@@ -26,15 +27,13 @@ class OperationCall(Struct, frozen=True):
     """Claims of the token on whose behalf the operation runs. None: the operator."""
     door_arguments: Mapping[str, str] = {}
     """Value of `AdminRequest.door_arguments`."""
+    wide_names: bool = False
+    """Whether new room names and identities may be wide (protocol/text.py)."""
 
     @property
     def new_room(self) -> str:
         """Room name from the path, for a room that may not exist. Raises ProtocolError invalid_params if invalid."""
-        try:
-            rule = broken_rule(msgspec.convert(self.path["room"], Name))
-        except msgspec.ValidationError as error:
-            rule = str(error)
-        if rule is not None:
+        if rule := name_violation(self.path["room"], is_wide=self.wide_names):
             raise ProtocolError("invalid_params", f"the name of the room is invalid: {rule}")
         return self.path["room"]
 

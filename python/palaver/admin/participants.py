@@ -15,7 +15,7 @@ from palaver.admin.schemas import ErrorReply
 from palaver.protocol import events
 from palaver.protocol.errors import ProtocolError, optional_data
 from palaver.protocol.methods.session import EMPTY, Empty
-from palaver.protocol.types import CallKind, Name, Params, Result, Token
+from palaver.protocol.types import CallKind, Name, Params, Result, Token, WideName
 from palaver.rooms.participant import Participant
 from palaver.rooms.rights import Claims
 from palaver.rooms.room import Room
@@ -25,7 +25,7 @@ ProducerIds = Annotated[list[Name], Meta(max_length=1000)]
 
 
 class MoveBody(Params, forbid_unknown_fields=True):
-    room: Annotated[Name, Meta(description="Name of the destination, which opens if necessary.")]
+    room: Annotated[WideName, Meta(description="Name of the destination, which opens if necessary.")]
     token: Annotated[
         Token | None, Meta(description="Participant's token for the destination. Omitted: the node signs one.")
     ] = None

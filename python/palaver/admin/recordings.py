@@ -17,7 +17,7 @@ from palaver.protocol.methods.producer import ChangedFlagResult
 from palaver.protocol.methods.recording import StartRecording
 from palaver.protocol.mixes import Channels, EgressOptions, Format, Labels, Mix, Mp4Options
 from palaver.protocol.object_store import S3Store
-from palaver.protocol.types import Params, Result
+from palaver.protocol.types import MAX_WIDE_NAME, Params, Result
 from palaver.records.write_queue import Deferred, then
 from palaver.signaling.administration import OPERATOR, ModerationService
 
@@ -40,7 +40,7 @@ class StopRecordingQuery(QueryParams, frozen=True):
 
 
 class MixQuery(ListQuery, frozen=True):
-    room: Annotated[str, Meta(max_length=128, description="Only mixes of this room.")] = ""
+    room: Annotated[str, Meta(max_length=MAX_WIDE_NAME, description="Only mixes of this room.")] = ""
     id: Annotated[str, Meta(max_length=128, description="Only the mix of this recording.")] = ""
     unmixed: Annotated[bool, Meta(description="Also list the recordings without a mixed file.")] = False
 

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import inspect
 import logging
+import re
 import secrets
 from collections.abc import Awaitable, Callable, Iterable, Iterator
+from functools import partial
 from typing import Any, Final, NamedTuple, TypeVar
 
 import msgspec
@@ -17,6 +19,7 @@ from palaver.admin.openapi import STATUS
 from palaver.admin.operation import Operation, OperationCall
 from palaver.protocol.codec import JSON, MAX_NESTING, json_nests_deeper, normalize_text, split_path
 from palaver.protocol.errors import ExceededLimit, ProtocolError
+from palaver.protocol.text import ALL_PATHS
 from palaver.rooms.rights import Claims
 from palaver.storage.disk_access import DiskTimeoutError
 from palaver.tasks import TaskSet
@@ -60,7 +63,7 @@ class AdminResponse(NamedTuple):
     body: bytes
 
 
-def decode_request(operation: Operation, request: AdminRequest) -> OperationCall:
+def decode_request(operation: Operation, request: AdminRequest, *, wide_names: bool = False) -> OperationCall:
     """Decode the query and the body of a request to the types that `operation` declares.
 
     Raises ProtocolError invalid_params, or forbidden if the operation or its room is not for the request's caller.
@@ -75,11 +78,13 @@ def decode_request(operation: Operation, request: AdminRequest) -> OperationCall
     except msgspec.ValidationError as error:
         message, path = split_path(str(error))
         raise ProtocolError("invalid_params", message, path=path) from None
-    normalize_text(query)
-    return OperationCall(request.path, query, _decode_body(operation, request.body), caller, request.door_arguments)
+    any_form = ALL_PATHS if wide_names else None
+    normalize_text(query, any_form)
+    body = _decode_body(operation, request.body, any_form)
+    return OperationCall(request.path, query, body, caller, request.door_arguments, wide_names)
 
 
-def _decode_body(operation: Operation, data: bytes) -> Any:
+def _decode_body(operation: Operation, data: bytes, any_form: re.Pattern[str] | None) -> Any:
     if operation.body is None:
         if data:
             raise ProtocolError("invalid_params", f"{operation.id} must not have a body")
@@ -88,7 +93,7 @@ def _decode_body(operation: Operation, data: bytes) -> Any:
         raise ProtocolError("invalid_params", f"{operation.id} requires a body", path="$")
     if data.strip() == b"null":
         raise ProtocolError("invalid_params", "Expected `object`, got `null`", path="$")
-    body = JSON.decode_object(data, operation.body)
+    body = JSON.decode_object(data, operation.body, any_form)
     if json_nests_deeper(data, MAX_NESTING - 1):  # the limit for the params of a client's request
         raise ProtocolError(
             "invalid_params",
@@ -146,11 +151,14 @@ class RequestExecutor:
         operations: Iterable[Operation],
         notify_participants: Callable[[], None],
         confirm: Callable[[str, Callable[[], None]], None],
+        *,
+        wide_names: bool = False,
     ) -> None:
         """`notify_participants` sends pending events to clients. `confirm(room, callback)` calls back after replication."""
         self._operations = {operation.id: operation for operation in operations}
         self._notify_participants = notify_participants
         self._when_replicated = confirm
+        self._decode = partial(decode_request, wide_names=wide_names)
         self._tasks = TaskSet()
 
     def execute(self, data: bytes, reply: SendResponse) -> None:
@@ -164,7 +172,7 @@ class RequestExecutor:
         if inspect.iscoroutinefunction(operation.handler):
             self._tasks.start(self._run_async(operation, request, reply), operation.id)
             return
-        for attempt in _with_halving_limit(operation, request):
+        for attempt in self._with_halving_limit(operation, request):
             response = self._run(operation, attempt)
             if not isinstance(response, AdminResponse):
                 self._tasks.start(self._reply_when_stored(operation, request, response, reply), operation.id)
@@ -190,13 +198,13 @@ class RequestExecutor:
         if not is_change or response.status != operation.status:
             reply(*response)
         else:
-            log_operation(operation, decode_request(operation, request), request.client)
+            log_operation(operation, self._decode(operation, request), request.client)
             self._when_replicated(request.path["room"], lambda: reply(*response))
 
     def _run(self, operation: Operation, request: AdminRequest) -> AdminResponse | Awaitable[Any]:
         """Return the response of a synchronous handler, or the handler's result if that has to wait for the disk."""
         try:
-            result = operation.handler(decode_request(operation, request))
+            result = operation.handler(self._decode(operation, request))
             return result if inspect.iscoroutine(result) else encode_result(operation, result)
         except Exception as error:
             return failure_response(operation, error)
@@ -204,9 +212,9 @@ class RequestExecutor:
             self._notify_participants()
 
     async def _run_async(self, operation: Operation, request: AdminRequest, reply: SendResponse) -> None:
-        for attempt in _with_halving_limit(operation, request):
+        for attempt in self._with_halving_limit(operation, request):
             try:
-                response = encode_result(operation, await operation.handler(decode_request(operation, attempt)))
+                response = encode_result(operation, await operation.handler(self._decode(operation, attempt)))
             except Exception as error:
                 response = failure_response(operation, error)
             if _fits_link(response):
@@ -214,15 +222,14 @@ class RequestExecutor:
                 return self._reply(operation, request, response, reply, is_change=operation.awaits_change)
         reply(*TOO_LARGE)
 
+    def _with_halving_limit(self, operation: Operation, request: AdminRequest) -> Iterator[AdminRequest]:
+        """Yield the request, and then copies with half of the previous page size, down to a page size of 1."""
+        yield request
+        limit = getattr(self._decode(operation, request).query, "limit", 1)
+        while limit > 1:
+            limit //= 2
+            yield replace(request, query={**request.query, "limit": str(limit)})
+
 
 def _fits_link(response: AdminResponse) -> bool:
     return len(response.body) <= MAX_RESPONSE_BYTES
-
-
-def _with_halving_limit(operation: Operation, request: AdminRequest) -> Iterator[AdminRequest]:
-    """Yield the request, and then copies with half of the previous page size, down to a page size of 1."""
-    yield request
-    limit = getattr(decode_request(operation, request).query, "limit", 1)
-    while limit > 1:
-        limit //= 2
-        yield replace(request, query={**request.query, "limit": str(limit)})

@@ -45,6 +45,7 @@ from palaver.protocol.methods.conversation import UpdatePeerResult
 from palaver.protocol.methods.media_control import MuteResult
 from palaver.protocol.methods.prepared import ChangeRoomSettings
 from palaver.protocol.methods.room_admin import KickUserResult, RoomVersionResult
+from palaver.protocol.text import check_name
 from palaver.records.write_queue import Deferred, then
 from palaver.rooms.room import Room
 from palaver.rooms.rule_values import PreparedRoomSettings, RoomOptions, new_lock
@@ -174,6 +175,7 @@ class RoomsApi:
         return room_view(self._administration.find_room(id), self._nodes, prepared)
 
     def prepare_room(self, call: OperationCall) -> Deferred[PreparedRoomView]:
+        check_name(call.body.id, "$.id", is_wide=call.wide_names)
         return then(self._administration.prepared.prepare(call.body), prepared_view)
 
     def get_room(self, call: OperationCall) -> RoomView:

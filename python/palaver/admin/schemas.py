@@ -14,6 +14,7 @@ from palaver.protocol.methods.prepared import ChangeRoomSettings, EmptyS, Prepar
 from palaver.protocol.methods.producer import ProducerInfo
 from palaver.protocol.methods.room_admin import Ban, KickUser, LockRoom, UnlockRoom
 from palaver.protocol.types import (
+    MAX_WIDE_NAME,
     Attributes,
     CallKind,
     ChatSetting,
@@ -21,12 +22,12 @@ from palaver.protocol.types import (
     Count,
     JoinedAt,
     ListedPeers,
-    Name,
     Params,
     Result,
     Role,
     Source,
     Text,
+    WideName,
 )
 from palaver.rooms.session_manager import RoomOrder
 
@@ -41,11 +42,13 @@ class QueryParams(Struct, frozen=True, rename="camel", forbid_unknown_fields=Tru
 
 class PageQuery(QueryParams, frozen=True):
     limit: Annotated[int, Meta(ge=1, le=MAX_PAGE, description="Maximum number of items.")] = PAGE
-    cursor: Annotated[str, Meta(max_length=128, description="`cursor` of the previous page.")] = ""
+    cursor: Annotated[str, Meta(max_length=MAX_WIDE_NAME, description="`cursor` of the previous page.")] = ""
 
 
 class ParticipantQuery(PageQuery, frozen=True):
-    identity: Annotated[str, Meta(max_length=128, description="Only the participant with this identity.")] = ""
+    identity: Annotated[str, Meta(max_length=MAX_WIDE_NAME, description="Only the participant with this identity.")] = (
+        ""
+    )
 
 
 class ListQuery(PageQuery, frozen=True):
@@ -56,7 +59,7 @@ Order = RoomOrder
 
 
 class RoomQuery(ListQuery, frozen=True):
-    search: Annotated[str, Meta(max_length=128, description="Part of the name, ignoring case.")] = ""
+    search: Annotated[str, Meta(max_length=MAX_WIDE_NAME, description="Part of the name, ignoring case.")] = ""
     order: Annotated[Order, Meta(description="Sort order. Only `name` supports `cursor`.")] = "name"
 
 
@@ -98,7 +101,7 @@ class ParticipantBody(UpdatePeer, forbid_unknown_fields=True):
 
 class MessageBody(SendMessage, forbid_unknown_fields=True):
     identities: Annotated[
-        Annotated[list[Name], Meta(min_length=1, max_length=1000)] | None,
+        Annotated[list[WideName], Meta(min_length=1, max_length=1000)] | None,
         Meta(description="Identities of the recipients, in addition to the peer ids in `to`."),
     ] = None
     id: None = None
@@ -159,8 +162,8 @@ class KickBody(KickUser, forbid_unknown_fields=True):
 
 
 class BanBody(Params, forbid_unknown_fields=True):
-    identity: Name
-    room: Annotated[Name | None, Meta(description="Name of the room. Omitted: all rooms.")] = None
+    identity: WideName
+    room: Annotated[WideName | None, Meta(description="Name of the room. Omitted: all rooms.")] = None
     ttl_s: Annotated[int, Meta(ge=1, le=10 * 365 * 86_400)] | None = None
     reason: Text = ""
 

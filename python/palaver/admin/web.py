@@ -15,7 +15,7 @@ from aiohttp.typedefs import Handler
 
 from palaver.admin.api import RETRY_SECONDS, AdminApi
 from palaver.admin.operation import Operation
-from palaver.admin.requests import AdminRequest, AdminResponse, decode_request, error_response, failure_response
+from palaver.admin.requests import AdminRequest, AdminResponse, error_response, failure_response
 from palaver.protocol.compression import ENCODING_RULE, ENCODINGS, decompress
 from palaver.protocol.errors import ExceededLimit, ProtocolError
 from palaver.timeouts import timeout_after
@@ -143,11 +143,11 @@ class AdminHttpHandlers:
                 self._authenticate(request)
                 admin_request = await _read_request(operation, request, self._address_of(request))
                 if operation.streams:
-                    chunks: Any = operation.handler(decode_request(operation, admin_request))
+                    chunks: Any = operation.handler(self._api.decode(operation, admin_request))
                     return await self.streams.send(request, chunks)
                 if operation.result is BufferedReader:
                     self._api.check_available(operation)
-                    return web.Response(body=await operation.execute(decode_request(operation, admin_request)))
+                    return web.Response(body=await operation.execute(self._api.decode(operation, admin_request)))
             except Exception as error:
                 return _http_response(failure_response(operation, error))
             return _http_response(await self._api.execute(admin_request))

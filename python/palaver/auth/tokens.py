@@ -28,7 +28,12 @@ from palaver.protocol import events
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.codec import split_path
 from palaver.protocol.errors import ExceededLimit, ProtocolError
-from palaver.protocol.text import broken_rule, in_nfc
+from palaver.protocol.text import (
+    broken_rule,
+    in_nfc,
+    name_violation,
+    normalized_dict,
+)
 from palaver.protocol.types import (
     LIVEKIT_KIND,
     LIVEKIT_METADATA,
@@ -36,7 +41,6 @@ from palaver.protocol.types import (
     Attributes,
     CallKind,
     Count,
-    Name,
     Role,
     Source,
     Text,
@@ -44,6 +48,7 @@ from palaver.protocol.types import (
 from palaver.rooms.entry import decide_renewal
 from palaver.rooms.observer import EXTERNAL_ACTOR
 from palaver.rooms.participant import Participant
+from palaver.rooms.reserved import REGISTRY
 from palaver.rooms.rights import (
     RANK,
     Claims,
@@ -185,7 +190,7 @@ EmptyList = Annotated[list[object], Meta(max_length=0)]
 class VideoGrants(Struct, rename="camel"):
     """Grants in the `video` claim. Null is the same as a missing grant."""
 
-    room: Annotated[str, Meta(max_length=128)] | None = None
+    room: str | None = None
     room_join: bool | NotSet = None
     room_admin: bool | NotSet = None
     room_list: bool | NotSet = None
@@ -228,7 +233,7 @@ class BaseJwtPayload(Struct, kw_only=True):
     """
 
     iss: object = None
-    sub: Annotated[str, Meta(max_length=128)] | None = None
+    sub: str | None = None
     exp: Seconds
     nbf: Seconds | NotSet = None
     video: VideoGrants | EmptyList | NotSet = None
@@ -259,7 +264,7 @@ class BaseJwtPayload(Struct, kw_only=True):
 class ParticipantJwtPayload(BaseJwtPayload, kw_only=True):
     """JWT claims of a participant's token, in which the identity (`sub`) is mandatory."""
 
-    sub: Name
+    sub: Annotated[str, Meta(min_length=1)]
 
 
 _decoders: Final[dict[type[BaseJwtPayload], Callable[[bytes], BaseJwtPayload]]] = {
@@ -279,7 +284,9 @@ _room_config: Final = msgspec.json.Decoder(RoomConfigClaim).decode
 _audiences: Final = msgspec.json.Decoder(str | list[str]).decode
 
 
-def read_payload(text: bytes, kind: type[BaseJwtPayload] = ParticipantJwtPayload) -> BaseJwtPayload:
+def read_payload(
+    text: bytes, kind: type[BaseJwtPayload] = ParticipantJwtPayload, wide_names: bool = False
+) -> BaseJwtPayload:
     """Decode the claims. Raise ProtocolError token_invalid with the path of an invalid claim."""
     try:
         payload = _decoders[kind](text)
@@ -290,10 +297,12 @@ def read_payload(text: bytes, kind: type[BaseJwtPayload] = ParticipantJwtPayload
         else:
             rule = _CLAIM_ERRORS.get(path.partition("[")[0], rule)
         raise _invalid_claims(rule, path) from None
-    if payload.sub and (violation := broken_rule(payload.sub)):
+    video = payload.video if isinstance(payload.video, VideoGrants) else VideoGrants()
+    if video.agent and (not video.room or video.room.startswith(REGISTRY)):
+        wide_names = False  # an agent worker's names must fit WorkerClaim, or bans would miss its agents
+    if payload.sub and (violation := name_violation(payload.sub, is_wide=wide_names)):
         raise _invalid_claims(violation, "$.sub")
-    video = payload.video
-    if isinstance(video, VideoGrants) and video.room and (violation := broken_rule(video.room)):
+    if video.room and (violation := name_violation(video.room, is_wide=wide_names)):
         raise _invalid_claims(violation, "$.video.room")
     return payload
 
@@ -404,7 +413,7 @@ def _attributes(claim: Raw) -> dict[str, str]:
     for key, value in (_decode_optional(claim, _entries) or {}).items():
         text = _decode_optional(value, _text)
         if text is not None:
-            entry = {in_nfc(key): in_nfc(text)}
+            entry = normalized_dict({key: text})
             if broken_rule(*entry) is None and _is_valid(entry, _attribute_table):
                 valid |= entry
     return valid
@@ -413,7 +422,7 @@ def _attributes(claim: Raw) -> dict[str, str]:
 def _livekit_attributes(payload: BaseJwtPayload, video: VideoGrants) -> dict[str, str]:
     """Convert LiveKit's claims `metadata` and `kind` to participant attributes."""
     kind = "agent" if video.agent else _decode_optional(payload.kind, _text) or "standard"
-    attributes = {LIVEKIT_METADATA: in_nfc(_decode_optional(payload.metadata, _text) or "")}
+    attributes = {LIVEKIT_METADATA: _decode_optional(payload.metadata, _text) or ""}
     if kind != "standard" and broken_rule(kind) is None:
         attributes[LIVEKIT_KIND] = kind
     return {name: value for name, value in attributes.items() if value}
@@ -459,8 +468,9 @@ class TokenVerifier:
     Without either, the only published key for the algorithm is tried. `wall()` returns seconds since the Unix epoch.
     """
 
-    def __init__(self, settings: AuthSettings, wall: Callable[[], float]) -> None:
+    def __init__(self, settings: AuthSettings, wall: Callable[[], float], *, wide_names: bool = False) -> None:
         self._wall = wall
+        self._wide_names = wide_names
         self._published: Keys = {}
         self.configure(settings, load_keys(settings))
 
@@ -591,7 +601,7 @@ class TokenVerifier:
             parts = parts_of(token)
             text = replace_lone_surrogates(parts.payload, False)
             try:
-                payload = read_payload(text, kind)
+                payload = read_payload(text, kind, self._wide_names)
                 issuer = payload.iss
             except ProtocolError:  # an invalid signature is reported before invalid claims
                 payload, issuer = None, _read_issuer(text).iss
@@ -600,7 +610,7 @@ class TokenVerifier:
             raise ProtocolError("token_invalid", f"the token is not a JWT: {explanation}") from None
         key_id = self._verify_signature(token, parts, issuer)
         if payload is None:
-            payload = read_payload(text, kind)
+            payload = read_payload(text, kind, self._wide_names)
         settings = self._settings
         claims = claims_of(payload, key_id, self._max_lifetime, settings.can_update_own_metadata)
         if self._lifetime(claims) > self._max_lifetime:

@@ -100,7 +100,8 @@ def record(
     from palaver.client import connect
     from palaver.recording.room_recorder import NO_NODE_SECONDS, RoomRecorder
 
-    room = protocol_name("--room", room)
+    if not for_node:  # a node passes the exact name, which may be a wide one
+        room = protocol_name("--room", room)
     url = find_gateway(url, state_dir)
     trust: Tls | None = None
     if certificate is not None and for_node:

@@ -14,6 +14,7 @@ from palaver.admin import AdminResponse
 from palaver.admin.openapi import STATUS
 from palaver.auth.tokens import parts_of
 from palaver.gateway.handshake import Request
+from palaver.protocol.types import MAX_WIDE_NAME
 
 HTTP_STATUS: Final = STATUS | {
     "token_expired": 401,
@@ -29,8 +30,6 @@ HTTP_STATUS: Final = STATUS | {
 """HTTP status for each error code of a ProtocolError."""
 SERVER_TOKEN_STATUS: Final = HTTP_STATUS | {"banned": 401}
 """HTTP status for each error code at LiveKit's server API and /agent, where every unusable token gets 401."""
-
-Text = Annotated[str, Meta(max_length=128)]
 
 
 class RequestHead(NamedTuple):
@@ -54,7 +53,7 @@ class RequestHead(NamedTuple):
 class VideoGrantsClaim(Struct, frozen=True, rename="camel"):
     """Claim `video` of a token, which contains the grants."""
 
-    room: Text = ""
+    room: Annotated[str, Meta(max_length=MAX_WIDE_NAME)] = ""
     agent: object = None
     destination_room: object = None
     ingress_admin: object = None

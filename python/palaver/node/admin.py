@@ -46,6 +46,7 @@ class NodeAdminService(NamedTuple):
 def create_admin(node: NodeParts) -> NodeAdminService:
     plane, cluster, rooms, webhooks = node.plane, node.cluster, node.rooms, node.webhooks
     sessions, administration = plane.sessions, plane.administration
+    wide_names = plane.auth.settings.tree.doors.livekit
     node_api = NodeApi(lambda: node_report(node), lambda: node_view(node))
     nodes, door_api, finished = node.other_nodes, node.door_api, node.finished_recordings
     participants = ParticipantsApi(plane.moves, door_api.execute)
@@ -80,7 +81,9 @@ def create_admin(node: NodeParts) -> NodeAdminService:
     if nodes is not None:
         node_queries = (node_api.list_operation, refusals.list_operation, *events.internal_operations)
         operations = (*room_api.operations, *feature_operations, *node_queries, *internal_operations)
-        handle_request = RequestExecutor(operations, room_api.notify_participants, nodes.confirm).execute
+        handle_request = RequestExecutor(
+            operations, room_api.notify_participants, nodes.confirm, wide_names=wide_names
+        ).execute
     door_api.add_operations(
         *room_api.operations, *participants.operations, *recordings.operations, *agents.operations, *internal_operations
     )
@@ -106,5 +109,5 @@ def create_admin(node: NodeParts) -> NodeAdminService:
         table += ClusterApi(GossipClusterAdmin(cluster, statuses, majority)).operations
     elif cluster is not None:
         table += ClusterApi(NatsClusterAdmin(cluster, statuses, majority)).operations
-    api = AdminApi(table, room_api.notify_participants, nodes)
+    api = AdminApi(table, room_api.notify_participants, nodes, wide_names=wide_names)
     return NodeAdminService(api, handle_request, events, door_api)

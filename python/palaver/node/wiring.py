@@ -325,7 +325,7 @@ class NodeComponents(NodeParts):
         drain.end_allocations = self.turn.drain
 
         # Parts that call admin operations, and also offer some. `create_admin` adds all operations to `door_api`.
-        door_api = self.door_api = AdminApi((), plane.sessions.deliver_all, nodes)
+        door_api = self.door_api = AdminApi((), plane.sessions.deliver_all, nodes, wide_names=settings.doors.livekit)
         self.recorders = RecorderManager(live, plane.sessions, gateway, lambda: drain.is_on, door_api.execute)
         mixes = self.recorders.mixes
         mixes.cluster = RecordingCluster(name, nodes.collect_replies if nodes else None, bool(nodes) and not is_new)

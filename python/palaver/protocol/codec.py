@@ -226,8 +226,11 @@ class Codec(ABC):
             return [self._envelope_within_depth(bytes(part), MAX_NESTING - 1) for part in parts], True
         return [self._envelope(bytes(part)) for part in parts], True
 
-    def decode_params(self, raw: Raw, kind: type[P]) -> P:
-        """Decode params into the method's Struct. Raises ProtocolError invalid_params with the path of the invalid field."""
+    def decode_params(self, raw: Raw, kind: type[P], any_form: re.Pattern[str] | None = None) -> P:
+        """Decode params into the method's Struct. Raises ProtocolError invalid_params with the path of the invalid field.
+
+        Names whose JSON path matches `any_form` need not be in NFC.
+        """
         data = bytes(raw)
         try:
             params: P = self._decode_params(data, kind)
@@ -237,12 +240,12 @@ class Codec(ABC):
         except _DECODE_ERRORS as error:
             raise ProtocolError("invalid_params", str(error), path="$") from None
         if not self._needs_no_text_check(data):
-            normalize_text(params)
+            normalize_text(params, any_form)
         return params
 
-    def decode_object(self, data: bytes, kind: type[P]) -> P:
+    def decode_object(self, data: bytes, kind: type[P], any_form: re.Pattern[str] | None = None) -> P:
         """Decode and validate data from another source than a client request, with the rules and errors of `decode_params`."""
-        return self.decode_params(Raw(replace_lone_surrogates(data, self._is_msgpack)), kind)
+        return self.decode_params(Raw(replace_lone_surrogates(data, self._is_msgpack)), kind, any_form)
 
     def decode_data(self, raw: Raw) -> dict[Any, Any]:
         """Decode and normalize an object of params whose type only the application knows. Raise ProtocolError invalid_params."""
@@ -470,13 +473,13 @@ class MsgpackCodec(Codec):
         return b"".join((head, size, keys[0], encode(epoch), keys[1], encode(seq), keys[2], encode(prev), body[rest:]))
 
 
-def normalize_text(params: Struct) -> None:
+def normalize_text(params: Struct, any_form: re.Pattern[str] | None = None) -> None:
     """Convert the free-text fields of params to Unicode NFC. Raise ProtocolError invalid_params for any other invalid string."""
     if is_clean(params):
         return
     normalize_fields(params)
-    if not is_clean(params):
-        path, rule = find_invalid_text(params)
+    if not is_clean(params) and (invalid := find_invalid_text(params, any_form)):
+        path, rule = invalid
         raise ProtocolError("invalid_params", rule, path=path)
 
 

@@ -2,6 +2,9 @@
 
 Free text is normalized before this check (`normalize_fields`). The check walks through decoded values, because patterns on each
 field would cost 0.5 to 0.9 µs per string.
+
+With `doors.livekit`, room names and identities may be *wide*: up to 256 bytes, in any Unicode form. Only LiveKit's clients and
+the server APIs can introduce a wide name, but every client can refer to one. A wide name is never normalized.
 """
 
 from __future__ import annotations
@@ -19,7 +22,7 @@ from msgspec.inspect import DictType, ListType, Metadata, StructType, Type, Unio
 from msgspec.structs import force_setattr
 
 from palaver.protocol.errors import ProtocolError
-from palaver.protocol.types import FREE_TEXT
+from palaver.protocol.types import FREE_TEXT, LIVEKIT_PREFIX, MAX_NAME, MAX_WIDE_NAME
 
 Normalizer = Callable[[Any], Any]
 """Function that converts the free-text strings in a value to Unicode NFC. Values of an unexpected type are returned unchanged."""
@@ -59,15 +62,23 @@ def _normalizer_for(kind: Type) -> Normalizer:
             normalize_key, normalize_item = _normalizer_for(key), _normalizer_for(item)
             if (normalize_key, normalize_item) != (_unchanged, _unchanged):
                 return lambda value: (
-                    {normalize_key(entry): normalize_item(value[entry]) for entry in value}
-                    if isinstance(value, dict)
-                    else value
+                    normalized_dict(value, normalize_key, normalize_item) if isinstance(value, dict) else value
                 )
         case UnionType(types=types):
             parts = [part for part in map(_normalizer_for, types) if part is not _unchanged]
             if parts:
                 return lambda value: _apply_all(parts, value)
     return _unchanged
+
+
+def normalized_dict(
+    entries: dict[str, Any], normalize_key: Normalizer = in_nfc, normalize_item: Normalizer = in_nfc
+) -> dict[str, Any]:
+    """Return a dictionary with its keys and values in NFC, except for the values of LiveKit's own attributes."""
+    return {
+        normalize_key(key): item if key.startswith(LIVEKIT_PREFIX) else normalize_item(item)
+        for key, item in entries.items()
+    }
 
 
 def _unchanged(value: Any) -> Any:
@@ -89,6 +100,11 @@ def _apply_all(parts: list[Normalizer], value: Any) -> Any:
 _CONTROL: Final = re.compile("[\\x00-\\x1f\\x7f-\\x9f\\u2028\\u2029]")
 UNCHECKED_FIELDS: Final = frozenset({"sdp", "token", "pad", "data"})
 """Fields that are exempt from the checks for control characters and Unicode NFC, and are passed on unchanged."""
+_NOT_NFC: Final = "text must be in Unicode NFC"
+NAME_PATHS: Final = re.compile(r"\$(\.lock|\.producers\[\d+\])?\.(room|identity|admit|allow)(\[\d+\])?")
+"""JSON paths at which the requests of clients have room names and identities."""
+ALL_PATHS: Final = re.compile(".*")
+"""Pattern for admin requests, in which wide names are also part of cursors, file paths and the metadata of jobs."""
 _NO_TEXT: Final = frozenset({int, float, bool, type(None), UnsetType})
 _TYPES_WITHOUT_TEXT: Final = (
     inspect.IntType,
@@ -108,6 +124,20 @@ def broken_rule(text: str) -> str | None:
     if _CONTROL.search(text) is not None:
         return "text must have no control characters"
     return _nfc_violation(text)
+
+
+def name_violation(name: str, *, is_wide: bool = False) -> str | None:
+    """Return an error message if a room name or identity is invalid, or else None. `is_wide` also allows a wide name."""
+    if not (0 < len(name) <= MAX_NAME or (is_wide and 0 < len(name.encode(errors="replace")) <= MAX_WIDE_NAME)):
+        return f"a name must have 1 to {MAX_NAME} characters" + (f", or up to {MAX_WIDE_NAME} bytes" if is_wide else "")
+    rule = broken_rule(name)
+    return None if is_wide and rule == _NOT_NFC else rule
+
+
+def check_name(name: str, path: str, *, is_wide: bool = False) -> None:
+    """Raise ProtocolError invalid_params for the `name_violation` of the field at a JSON path."""
+    if rule := name_violation(name, is_wide=is_wide):
+        raise ProtocolError("invalid_params", rule, path=path)
 
 
 def is_clean(value: Any) -> bool:
@@ -150,13 +180,19 @@ def _may_be_text(kind: Type) -> bool:
     return not isinstance(kind, _TYPES_WITHOUT_TEXT)
 
 
-def find_invalid_text(value: Any) -> tuple[str, str]:
-    """Return the JSON path of the first invalid text in a value, and the rule that it breaks."""
-    return next((path, rule) for path, rule in _violations(value, "$") if rule is not None)
+def find_invalid_text(value: Any, any_form: re.Pattern[str] | None = None) -> tuple[str, str] | None:
+    """Return the JSON path of the first invalid text in a value and the rule that it breaks, or None.
+
+    Text whose path matches `any_form` need not be in NFC.
+    """
+    for path, rule in _violations(value, "$"):
+        if rule is not None and not (rule == _NOT_NFC and any_form is not None and any_form.fullmatch(path)):
+            return path, rule
+    return None
 
 
 def _nfc_violation(text: str) -> str | None:
-    return None if unicodedata.is_normalized("NFC", text) else "text must be in Unicode NFC"
+    return None if unicodedata.is_normalized("NFC", text) else _NOT_NFC
 
 
 def _is_valid_dict_value(value: Any) -> bool:
@@ -177,7 +213,7 @@ def _violations(value: Any, path: str) -> Iterator[tuple[str, str | None]]:
         for key, item in value.items():
             yield path, broken_rule(key)
             if isinstance(item, str):
-                yield f"{path}.{key}", _nfc_violation(item)
+                yield f"{path}.{key}", None if key.startswith(LIVEKIT_PREFIX) else _nfc_violation(item)
             else:
                 yield from _violations(item, f"{path}.{key}")
     elif isinstance(value, list):

@@ -13,8 +13,14 @@ from msgspec import UNSET, Meta, Struct, UnsetType
 _TEXT = {"pattern": "^[^\\x00-\\x1f\\x7f-\\x9f\\u2028\\u2029]*\\Z"}
 _NAME = {"pattern": "^[^\\x00-\\x1f\\x7f-\\x9f\\u2028\\u2029]+\\Z"}
 
-Name = Annotated[str, Meta(min_length=1, max_length=128, extra_json_schema=_NAME)]
+MAX_NAME: Final = 128
+"""Maximum length of a name or id, in characters."""
+MAX_WIDE_NAME: Final = 256
+"""Maximum size of a room name or identity at LiveKit's server, in bytes."""
+Name = Annotated[str, Meta(min_length=1, max_length=MAX_NAME, extra_json_schema=_NAME)]
 """Name or id: 1–128 characters, NFC, no control characters."""
+WideName = Annotated[str, Meta(min_length=1, max_length=MAX_WIDE_NAME, extra_json_schema=_NAME)]
+"""Room name or identity, which may come from a LiveKit application. A new one must also pass `text.name_violation`."""
 FREE_TEXT = {"free": True}
 """Annotation for human-written text, which is converted to Unicode NFC instead of being rejected (protocol/text.py)."""
 Text = Annotated[str, Meta(max_length=1024, extra_json_schema=_TEXT, extra=FREE_TEXT)]
@@ -55,6 +61,8 @@ PeerGrants = Annotated[
     dict[str, Any], Meta(description="Grants to publish, subscribe and update oneself that differ from the defaults.")
 ]
 
+LIVEKIT_PREFIX: Final = "lk."
+"""Prefix of LiveKit's own attributes. Their values keep their Unicode form, because they are opaque or contain identities."""
 LIVEKIT_METADATA: Final = "lk.metadata"
 """Name of the attribute that stores LiveKit's `metadata` string of a participant or room."""
 LIVEKIT_INGRESS: Final = "ingress.ingressID"

@@ -16,6 +16,7 @@ from msgspec.structs import replace
 
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.joins import JoinGrants
+from palaver.protocol.text import in_nfc
 from palaver.protocol.types import LIVEKIT_KIND, MAX_ATTRIBUTES, CallKind, Kind, Role, Source
 from palaver.protocol.webhooks import SOURCES as WEBHOOK_SOURCES
 from palaver.protocol.webhooks import EventName, TrackSource, WebhookMute
@@ -636,4 +637,5 @@ def is_node_recorder(claims: Claims, room: str) -> bool:
 
 
 def name_in_recording_id(room: str) -> str:
-    return re.sub(r"[^\w.@-]+", "_", room)[:60]
+    """Return a room's name for the id of a recording, which is an identity and the name of a folder of at most 255 bytes."""
+    return re.sub(r"[^\w.@-]+", "_", in_nfc(room))[:60].encode()[:230].decode(errors="ignore")

@@ -30,7 +30,10 @@ class JoinSteps(Protocol):
 
 
 class SignalingFeature(Feature):
-    """Feature that `SignalingPlane.add_feature` registers. Only tokens with `has_own_entry` reach its methods about joins."""
+    """Feature that `SignalingPlane.add_feature` registers.
+
+    Only tokens with `has_own_entry` reach `check_join`, `join` and `check_entry`.
+    """
 
     @property
     def routes(self) -> Mapping[str, HandlerMethod]:
@@ -44,6 +47,9 @@ class SignalingFeature(Feature):
 
     def check_join(self, claims: Claims, room: str) -> None:
         """Raise ProtocolError if the holder of a token must not join a room, which need not be open."""
+
+    def check_wide_names(self, claims: Claims, room: str, params: Join | None) -> None:
+        """Raise ProtocolError if a newcomer must not have its wide identity or room name. `params` is None ahead of the join."""
 
     def join(self, steps: JoinSteps, message: Message, params: Join, claims: Claims) -> JoinResult | None:
         """Handle a whole join, or return None to leave it to SessionHandler."""

@@ -138,7 +138,7 @@ class SignalingPlane:
         )
         place = None if forwarding is None else forwarding.place_media
         self.streams = StreamRouter(self.sessions, media, live, wall, place, expects_media=expects_media)
-        self.verifier = TokenVerifier(settings.auth, system_time)
+        self.verifier = TokenVerifier(settings.auth, system_time, wide_names=settings.doors.livekit)
         publishing = ProducerManager(self.sessions, self.streams, live)
         negotiation = self._negotiation = MediaNegotiator(self.streams, live, within)
         server = self.server = {"node": node, "region": settings.node.region, "version": version}
@@ -231,7 +231,7 @@ class SignalingPlane:
             InvitationHandler(self.administration),
             self.diagnostics,
         )
-        self.router = SignalingRouter(handlers, self.admission)
+        self.router = SignalingRouter(handlers, self.admission, wide_names=settings.doors.livekit)
         self.messages = SignalingMessageHandler(
             router=self.router,
             admission=self.admission,

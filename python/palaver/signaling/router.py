@@ -17,6 +17,7 @@ from palaver.observe.histogram import REQUEST_SECONDS
 from palaver.protocol.codec import MSGPACK
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.table import METHODS, Method
+from palaver.protocol.text import NAME_PATHS
 from palaver.protocol.types import Params, Role
 from palaver.rooms.peer_to_peer import PeerConnection
 from palaver.rooms.rights import UNRESTRICTED, Claims
@@ -63,8 +64,12 @@ _APP_METHOD: Final = Method("App", Params, dict, "Call the application.", copied
 class SignalingRouter:
     """Table of a node's methods, which directs each request to its handler."""
 
-    def __init__(self, handlers: Iterable[Handler], admission: AdmissionController) -> None:
+    def __init__(
+        self, handlers: Iterable[Handler], admission: AdmissionController, *, wide_names: bool = False
+    ) -> None:
         self._admission = admission
+        self.any_form = NAME_PATHS if wide_names else None
+        """JSON paths of the params that need not be in NFC."""
         self._handlers: dict[str, HandlerMethod] = {}
         for handler in handlers:
             self.add(handler)
@@ -126,7 +131,7 @@ class SignalingRouter:
             self._admission.validate(message)
         if message.params is None and method in METHODS:  # AppMethod decodes its own params
             try:
-                message.params = message.codec.decode_params(message.raw, self.methods[method].params)
+                message.params = message.codec.decode_params(message.raw, self.methods[method].params, self.any_form)
             except ProtocolError as error:
                 if message.finish is not None and "path" in error.extra:  # a program's traceback shows only the text
                     error.args = (f"{error} at {error.extra['path']}",)
@@ -341,7 +346,7 @@ class RoomQueryHandler:
 
     def _execute(self, query: bytes) -> Any:
         decoded = msgspec.msgpack.decode(query, type=ForwardedRoomQuery)
-        params = MSGPACK.decode_params(decoded.params, METHODS[decoded.method].params)
+        params = MSGPACK.decode_params(decoded.params, METHODS[decoded.method].params, self.router().any_form)
         connection = _ForwardedQueryConnection()
         session = self.sessions.new_session(connection)
         session.state, session.claims = "authed", decoded.claims

@@ -55,6 +55,7 @@ from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.agent import MAX_ERROR, AgentReportParams, JobOfferStatus
 from palaver.protocol.methods.conversation import UpdatePeer, UpdatePeerResult
 from palaver.protocol.methods.session import Empty, Join
+from palaver.protocol.types import MAX_WIDE_NAME
 from palaver.rooms.reserved import REGISTRY
 from palaver.rooms.rights import WorkerClaim
 from palaver.signaling.plane import SignalingPlane
@@ -398,7 +399,7 @@ class AgentWorker(ClientEventListener):
     def _track_running(self, job: agent.Job) -> None:
         match = re.fullmatch(r"AJ_\w{12}_([0-9]{1,19})", job.id)
         if match is not None and _is_reportable(job.dispatch_id, int(match[1])) and len(self._running) < MAX_RUNNING:
-            self._running[job.id] = job.room.name[:128], job.dispatch_id[:128], int(match[1])
+            self._running[job.id] = job.room.name[:MAX_WIDE_NAME], job.dispatch_id[:128], int(match[1])
 
     async def _terminate_replaced(self) -> None:
         """Ask the worker to terminate each job that a newer agent has taken over.

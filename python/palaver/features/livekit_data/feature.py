@@ -7,12 +7,16 @@ from typing import Any, Final
 
 from msgspec import Struct
 
+from palaver.protocol.errors import ProtocolError
 from palaver.protocol.events import Message
-from palaver.protocol.methods.session import OwnPeerInfo
+from palaver.protocol.methods.session import Join, OwnPeerInfo
+from palaver.protocol.text import check_name, in_nfc, name_violation
+from palaver.protocol.types import LIVEKIT_INGRESS
 from palaver.rooms.event_dispatcher import Recipients
 from palaver.rooms.observer import LeaveReason, RemovalCause
 from palaver.rooms.participant import Participant
 from palaver.rooms.parts import RoomPart
+from palaver.rooms.rights import Claims
 from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
 from palaver.signaling.feature import SignalingFeature
@@ -134,3 +138,19 @@ class LiveKitData(SignalingFeature):
     @property
     def join_options(self) -> Mapping[str, Callable[[Room, Participant], None]]:
         return {"data_packets": lambda room, participant: room.part(DataClients).expect(participant)}
+
+    def check_wide_names(self, claims: Claims, room: str, params: Join | None) -> None:
+        """Leave new wide names to LiveKit's clients and ingresses, and keep lookalikes of all other participants out.
+
+        Any client can set `dataPackets`, but gains only what its token would get at LiveKit's door.
+        """
+        open_room = self.sessions.rooms.get(room)
+        if params is not None and not params.data_packets and LIVEKIT_INGRESS not in claims.attributes:
+            if rule := name_violation(claims.identity):
+                raise ProtocolError("token_invalid", f"the token has invalid claims: {rule} - at `$.sub`")
+            if open_room is None:
+                check_name(room, "$.room")
+        if open_room is not None and (composed := in_nfc(claims.identity)) != claims.identity:
+            original = open_room.find_participant(composed)
+            if original is not None and original.peer not in data_clients(open_room):
+                raise ProtocolError("forbidden", "a participant has the same identity in another Unicode form")

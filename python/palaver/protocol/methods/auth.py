@@ -6,7 +6,7 @@ from typing import Annotated, Any, Literal
 
 from msgspec import UNSET, Meta, UnsetType
 
-from palaver.protocol.types import IceServer, Name, Params, Result, Role, Text, Token
+from palaver.protocol.types import IceServer, Params, Result, Role, Text, Token, WideName
 
 
 class ClientInfo(Params):
@@ -36,7 +36,7 @@ class AuthResult(Result, omit_defaults=False):
 
 class ValidateToken(Params):
     token: Token | None = None
-    room: Name | None = None
+    room: WideName | None = None
     action: Literal["join", "publish", "subscribe", "publishData", "list", "admin", "diag", "chaos", "enter"] = "join"
 
 

@@ -6,7 +6,17 @@ from typing import Annotated, Any, Final, Literal
 
 from msgspec import Meta
 
-from palaver.protocol.types import AttributeValue, ChatSetting, Count, Label, ListedPeers, Name, Params, Result
+from palaver.protocol.types import (
+    AttributeValue,
+    ChatSetting,
+    Count,
+    Label,
+    ListedPeers,
+    Name,
+    Params,
+    Result,
+    WideName,
+)
 
 MAX_DATA: Final = 16 * 1024
 """Maximum size of a message's data as JSON, in bytes."""
@@ -43,7 +53,7 @@ class SendMessageResult(Result):
 
 
 class DeleteMessages(Params):
-    identity: Annotated[Name, Meta(description="Identity of the sender, who may have left.")]
+    identity: Annotated[WideName, Meta(description="Identity of the sender, who may have left.")]
     id: Annotated[Name | None, Meta(description="Id of one message. Omitted: all messages of the sender.")] = None
 
 

@@ -6,7 +6,7 @@ from typing import Annotated, Final
 
 from msgspec import Meta
 
-from palaver.protocol.types import Name, Params, Result, Role, TypedName
+from palaver.protocol.types import Name, Params, Result, Role, TypedName, WideName
 
 WEEK_SECONDS: Final = 7 * 86_400
 MAX_USES: Final = 1000
@@ -66,7 +66,7 @@ class RevokeInvitationResult(Result, omit_defaults=False):
 
 
 class Admit(Params):
-    identity: Name
+    identity: WideName
 
 
 class AdmitResult(Result, omit_defaults=False):

@@ -8,7 +8,15 @@ from msgspec import UNSET, Meta, UnsetType
 
 from palaver.protocol.methods.conversation import UpdateRoom
 from palaver.protocol.methods.room_admin import LockRoom
-from palaver.protocol.types import Attributes, CallKind, ChatSetting, Count, ListedPeers, Name, Params
+from palaver.protocol.types import (
+    Attributes,
+    CallKind,
+    ChatSetting,
+    Count,
+    ListedPeers,
+    Params,
+    WideName,
+)
 
 Time = Annotated[float, Meta(ge=0, le=1e11)]
 """Time in seconds since the Unix epoch. The upper limit rejects values that are mistakenly in milliseconds."""
@@ -29,7 +37,7 @@ EmptyS = Annotated[
 
 
 class PrepareRoom(Params):
-    id: Name
+    id: WideName
     attributes: Attributes = {}
     max_peers: Annotated[Count | None, Meta(description="Maximum number of participants; 0: the node's limit.")] = None
     lock: LockRoom | None = None

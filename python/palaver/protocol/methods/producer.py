@@ -6,7 +6,19 @@ from typing import Annotated, Any, TypedDict
 
 from msgspec import UNSET, Meta, UnsetType
 
-from palaver.protocol.types import Count, Encoding, Generation, Kind, Name, Params, Resolution, Result, Source, Text
+from palaver.protocol.types import (
+    Count,
+    Encoding,
+    Generation,
+    Kind,
+    Name,
+    Params,
+    Resolution,
+    Result,
+    Source,
+    Text,
+    WideName,
+)
 
 LayerSizes = Annotated[
     list[Resolution],
@@ -30,7 +42,7 @@ class CreateProducer(Params):
     encodings: Annotated[list[Encoding], Meta(max_length=8)] = []
     paused: bool = False
     label: Text = ""
-    allow: Annotated[list[Name], Meta(max_length=1000)] | None = None
+    allow: Annotated[list[WideName], Meta(max_length=1000)] | None = None
     encrypted: Encrypted = False
     codec: CodecName = ""
     backup_codec: CodecName = ""

@@ -6,7 +6,7 @@ from typing import Annotated, Any, Final, Literal
 
 from msgspec import Meta
 
-from palaver.protocol.types import Count, Name, Params, Result, Role, Text
+from palaver.protocol.types import Count, Name, Params, Result, Role, Text, WideName
 
 MAX_ADMITTED: Final = 1000
 """Maximum number of identities that may join a locked room as exceptions."""
@@ -16,7 +16,7 @@ class LockRoom(Params):
     mode: Literal["closed", "knock"] = "closed"
     message: Text = ""
     admit: Annotated[
-        list[Name], Meta(max_length=MAX_ADMITTED, description="Identities that may join despite the lock.")
+        list[WideName], Meta(max_length=MAX_ADMITTED, description="Identities that may join despite the lock.")
     ] = []
     if_version: Count | None = None
     keep_admitted: Annotated[
@@ -40,7 +40,7 @@ class Ban(Params):
 
 class KickUser(Params):
     peer: Name | None = None
-    identity: Name | None = None
+    identity: WideName | None = None
     reason: Text = ""
     ban: Ban | None = None
     revoke_before: (

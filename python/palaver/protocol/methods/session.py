@@ -30,6 +30,7 @@ from palaver.protocol.types import (
     Text,
     Token,
     TypedName,
+    WideName,
 )
 
 
@@ -59,7 +60,7 @@ class JoinOffer(Params):
 
 
 class Join(Params):
-    room: Name
+    room: WideName
     token: Token | None = None
     name: TypedName | None = None
     attributes: Attributes | None = None
@@ -211,14 +212,14 @@ class HeartbeatResult(Result):
 
 
 class RoomInfo(Params):
-    room: Name | None = None
+    room: WideName | None = None
     fields: Annotated[list[Literal["counts", "peers", "producers"]], Meta(max_length=3)] | None = None
     cursor: Name | None = None
     if_version: Count | None = None
     audience: Annotated[bool, Meta(description="Whether `peers` lists the audience instead. Needs `roomAdmin`.")] = (
         False
     )
-    identity: Annotated[Name | None, Meta(description="Identity to which the list is restricted.")] = None
+    identity: Annotated[WideName | None, Meta(description="Identity to which the list is restricted.")] = None
 
 
 class RoomInfoResult(Result):

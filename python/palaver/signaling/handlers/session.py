@@ -37,6 +37,7 @@ from palaver.protocol.methods.session import (
     RoomInfoResult,
     SessionInfo,
 )
+from palaver.protocol.text import check_name, name_violation
 from palaver.records.invitations import Invitations
 from palaver.records.session_ends import SessionEnd, SessionEnds
 from palaver.records.write_queue import completed
@@ -154,6 +155,8 @@ class SessionHandler:
         All checks precede the first change, so a rejected join changes nothing, not even the session's token.
         """
         session = message.caller.session
+        is_wide = self.settings.tree.doors.livekit and not params.room.startswith(REGISTRY)
+        check_name(params.room, "$.room", is_wide=is_wide)
         if isinstance(claims := self.auth.claims_of(message, params.token), Wait):
             return claims
         claims.grants.check_room(params.room)
@@ -307,6 +310,7 @@ class SessionHandler:
             return
         for part in self.sessions.rooms[room].parts if room in self.sessions.rooms else ():
             part.check_join(claims)
+        self._check_wide_names(claims, room, None)
         if (lock := self._find_lock(claims, room, self.sessions.rules_at(room))) is not None:
             raise _locked(lock)
         self.check_free_place(claims, room)
@@ -345,11 +349,17 @@ class SessionHandler:
             self._refuse_ended(message, request.claims, request.room, params.previous)
         for feature in self.features if request.claims.has_own_entry else ():
             feature.check_join(request.claims, request.room)
+        self._check_wide_names(request.claims, request.room, params)
         check_attributes(request.all_attributes)
         if is_final:
             self.publishing.check_all(request, params.producers, params.offer)
         self._check_room_access(message, request, rules)
         self.check_place(request)
+
+    def _check_wide_names(self, claims: Claims, room: str, params: Join | None) -> None:
+        if name_violation(claims.identity) or name_violation(room):
+            for feature in self.features:
+                feature.check_wide_names(claims, room, params)
 
     def _refuse_ended(self, message: Message, claims: Claims, name: str, previous: Resume) -> None:
         """Raise ProtocolError session_ended if a decision has ended a lost session, or if a newer device has its place."""
