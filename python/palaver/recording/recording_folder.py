@@ -168,7 +168,9 @@ class RecordingFolder:
         stream: str = "",
     ) -> MediaFile:
         """Create the next file of a participant. `sources` names the video source and the audio source that the file records."""
-        stem = re.sub(r"[^\w.@-]+", "_", identity).strip("._")[:60] or "participant"
+        stem = (
+            re.sub(r"[^\w.@-]+", "_", identity).strip("._")[:60].encode()[:180].decode(errors="ignore") or "participant"
+        )
         if sources[0] != "camera":
             stem += f"-{sources[0]}"
         file = MediaFile(self._unused_path(stem), start, codec, size)

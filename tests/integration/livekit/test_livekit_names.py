@@ -65,7 +65,7 @@ async def test_server_api_webhooks_and_refreshed_tokens_keep_the_names_across_no
         two_nodes(media={}, webhooks={"urls": (url,), "key": KEY_ID, "format": "livekit"}) as nodes,
     ):
         async with server_of(nodes[0]) as server:
-            await server.room.create_room(api.CreateRoomRequest(name=ROOM, metadata=LENA))
+            await server.room.create_room(api.CreateRoomRequest(name=ROOM, metadata=LENA, departure_timeout=300))
         _, home = owner_and_other(nodes, ROOM)
         token = api.AccessToken(KEY_ID, SECRET).with_identity(LENA).with_metadata(MIKE)
         token.with_grants(api.VideoGrants(room_join=True, room=ROOM))
@@ -144,7 +144,9 @@ async def test_call_with_both_kinds_of_clients_survives_the_loss_of_its_owner(tm
             await lena.until(lambda state: state["log"][-1].startswith("disconnected"), "is removed")
 
 
-@pytest.mark.parametrize("room", [ROOM, "\U00020000" * 64], ids=["mixed", "four-byte letters"])
+@pytest.mark.parametrize(
+    "room", [ROOM, pytest.param("\U00020000" * 64, marks=pytest.mark.release)], ids=["mixed", "four-byte letters"]
+)
 async def test_egress_records_the_room(tmp_path: Path, room: str) -> None:
     async with (
         running_node(doors=DOORS, recording={"folder": str(tmp_path)}) as node,
@@ -191,9 +193,8 @@ async def test_admin_api_pages_searches_prepares_and_bans_by_such_names_beyond_a
         found = node.get(f"/v1/rooms?search={quote(SHED)}")
         assert [room["id"] for page in (first, second, found) for room in page["rooms"]] == [ROOM, SHED, SHED]
         assert node.get(f"/v1/rooms/{quote(ROOM, safe='')}")["attributes"] == {"lk.metadata": ROOM}
-        with pytest.raises(aiohttp.WSServerHandshakeError, match="403"):
-            async with joined(node.running, token_of(LENA)):
-                pass
+        async with joined(node.running, token_of(LENA)) as lena:
+            assert (await receive(lena, "leave")).leave.reason == api.DisconnectReason.PARTICIPANT_REMOVED
         async with joined(node.running, token_of(MIKE)) as mike:
             await receive(mike, "join")
 
@@ -223,9 +224,8 @@ async def test_own_clients_can_neither_have_nor_open_such_names(has_door: bool, 
 async def test_lookalike_may_join_beside_a_livekit_client_but_not_beside_one_of_ours() -> None:
     async with running_node(doors=DOORS) as node, connect(node.url, node.token(COMPOSED, "ours")) as zoe:
         await zoe.join("ours")
-        with pytest.raises(aiohttp.WSServerHandshakeError, match="403"):
-            async with joined(node, node.token(DECOMPOSED, "ours")):
-                pass
+        async with joined(node, node.token(DECOMPOSED, "ours")) as twin:
+            assert (await receive(twin, "leave")).leave.reason == api.DisconnectReason.JOIN_FAILURE
         assert "another Unicode form" in (await validate(node, DECOMPOSED, "ours"))[1]
         async with joined(node, node.token(COMPOSED, "room")), joined(node, node.token(DECOMPOSED, "room")) as twin:
             assert [other.identity for other in (await receive(twin, "join")).join.other_participants] == [COMPOSED]

@@ -213,7 +213,7 @@ def _name_in_key(room: str) -> str:
 
 def _name_in_file(room: str) -> str:
     """Return a room's name for a local path. Rooms can share a result, because the mixer numbers a file whose name is taken."""
-    return re.sub(r"[^\w.@-]+", "_", room).lstrip(".")[:60] or "room"
+    return re.sub(r"[^\w.@-]+", "_", room).lstrip(".")[:60].encode()[:180].decode(errors="ignore") or "room"
 
 
 def _encoding(request: api.RoomCompositeEgressRequest) -> dict[str, Any]:
