@@ -137,6 +137,7 @@ class _Rooms(TypedDict, total=False):
     agents: Sequence[str]
     listed_peers: int | str
     departure_seconds: float | str
+    auto_create: bool | str
 
 class _Auth(TypedDict, total=False):
     keys: Mapping[str, str] | str
@@ -365,6 +366,7 @@ _Settings = TypedDict(
         "rooms.agents": Sequence[str],
         "rooms.listed_peers": int | str,
         "rooms.departure_seconds": float | str,
+        "rooms.auto_create": bool | str,
         "auth.keys": Mapping[str, str] | str,
         "auth.jwks": Sequence[str],
         "auth.jwks_seconds": float | str,
@@ -550,6 +552,7 @@ _SettingName: TypeAlias = Literal[
     "rooms.agents",
     "rooms.listed_peers",
     "rooms.departure_seconds",
+    "rooms.auto_create",
     "auth.keys",
     "auth.jwks",
     "auth.jwks_seconds",

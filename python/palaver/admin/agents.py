@@ -63,6 +63,7 @@ class AgentsApi:
             call.caller is not None and not call.caller.grants.room_create
         ):  # whoever creates rooms also names their agents
             moderator_of(call.caller, self._sessions.rooms.get(id))
+            self._administration.prepared.check_creation(call.caller, id)
         room = self._sessions.find_room(id) or self._administration.prepared.open(
             id, PreparedRoomSettings(), self._sessions.settings.agents.wait_seconds
         )

@@ -514,6 +514,7 @@ class SignalingNode:
         rooms = [room for name in names if (room := sessions.find_room(name)) is not None]
         for room in rooms:
             self.plane.rule_store.save(room, is_closing=True)
+            self.plane.prepared.open_rooms.release(room.id)
         if self.webhooks is not None:
             self.webhooks.is_shutting_down = True
             for room in rooms:

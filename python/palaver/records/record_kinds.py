@@ -12,6 +12,7 @@ from typing import Final, NamedTuple
 from palaver.settings import LiveSettings
 
 SAVED_ROOM_KIND: Final = "saved room"
+OPEN_ROOM_KIND: Final = "open room"
 LOCK_KIND: Final = "lock"
 MEETING_END_KIND: Final = "meeting end"
 STOP_KIND: Final = "planned stop"
@@ -46,6 +47,7 @@ KINDS: Final = {
     "ingress": RecordKind(DAY, "a node that was offline may restore a deleted ingress", is_prepared=True),
     LOCK_KIND: RecordKind(DAY, "a node that was offline may restore a lifted lock"),
     SAVED_ROOM_KIND: RecordKind(HOUR, "a room may reopen with outdated rules"),
+    OPEN_ROOM_KIND: RecordKind(HOUR, "a join may reopen a room that has ended"),
     MEETING_END_KIND: RecordKind(HOUR, "a room may keep the promotions of an earlier meeting"),
     STOP_KIND: RecordKind(HOUR, "a returning node may send the rules of all rooms to all members"),
     SESSION_ENDS_KIND: RecordKind(DAY, "a removed client may return by itself"),

@@ -376,9 +376,14 @@ class RoomSettings(Struct, frozen=True, forbid_unknown_fields=True):
     ] = 0
     departure_seconds: Annotated[
         RoomSeconds,
-        "Replaces an empty_seconds or agents.departure_seconds of 0 in rooms that LiveKit's clients or API open, so that a reload "
-        "does not end them. If empty_seconds is set, that is the default.",
+        "Replaces an empty_seconds or agents.departure_seconds of 0 in rooms that LiveKit's clients or API open, so that a "
+        "reload does not end them. If empty_seconds is set, that is the default.",
     ] = 20.0
+    auto_create: Annotated[
+        bool,
+        "Let any join open its room. false: in all protocols, a join gets `not_found` unless an API has opened or prepared the "
+        "room, or the token has `roomCreate`. Must match on all nodes.",
+    ] = True
 
 
 class MediaSettings(Struct, frozen=True, forbid_unknown_fields=True):

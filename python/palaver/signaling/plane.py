@@ -191,6 +191,7 @@ class SignalingPlane:
             join_policy=join_policy,
             node=node,
             check_opening_hours=self.prepared.check_opening_hours,
+            check_creation=self.prepared.check_creation,
             ends=self.ends,
             forwarding=forwarding,
         )
@@ -300,7 +301,10 @@ class SignalingPlane:
 
         def apply() -> None:
             has_other_keys = settings.auth.keys != self._settings.auth.keys
+            restricts_creation = self._settings.rooms.auto_create and not settings.rooms.auto_create
             self._settings.replace(settings)
+            for room in self.sessions.rooms if restricts_creation else ():
+                self.prepared.open_rooms.follow(room)
             self.verifier.configure(settings.auth, keys)
             if has_other_keys:
                 self.auth.token_expiry.renew_dispatched()

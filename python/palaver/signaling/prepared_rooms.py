@@ -20,10 +20,12 @@ from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.conversation import UpdateRoom
 from palaver.protocol.methods.prepared import ChangeRoomSettings, PrepareRoom
 from palaver.protocol.methods.room_admin import RoomVersionResult
+from palaver.records.open_room_store import OpenRoomStore
 from palaver.records.replicated_store import ReplicatedEntryStore, VersionedEntry
 from palaver.records.rule_store import NO_RECORD, RuleStore
 from palaver.records.write_queue import Change, durable
 from palaver.rooms.reserved import REGISTRY, check_not_reserved
+from palaver.rooms.rights import Claims
 from palaver.rooms.room import Room
 from palaver.rooms.rule_values import PreparedRoomSettings, RoomOptions, StoredRules, Values, new_lock, setting_values
 from palaver.rooms.rules.room_rules import NO_RULES, RoomRules, RuleViews
@@ -61,6 +63,7 @@ class PreparedRooms:
 
     def __post_init__(self) -> None:
         self.writes = self.store.writes
+        self.open_rooms = OpenRoomStore(self.store, self.sessions)
         self._closing_timers: dict[str, Timer] = {}
         """Timers that close open rooms at their scheduled closing time, by room name."""
         self.store.subscribe(ENTRY_KIND, self._on_entry_changed)
@@ -137,8 +140,10 @@ class PreparedRooms:
         record = self.rule_store.find(id)
         if room is None and (record.lock or record.saved):
             yield from self.rule_store.drop(id)
-        elif entry is None or entry.gone:
+        elif (entry is None or entry.gone) and not self.open_rooms.has(id):
             room = self.administration.find_room(id)
+        if room is None or self.sessions.capacity.is_ending(id):  # otherwise the record ends with the room
+            yield from self.open_rooms.drop(id)
         yield from self.store.drop(ENTRY_KIND, id)
         check_not_moved(room)
         room = self.sessions.find_room(id)
@@ -173,6 +178,14 @@ class PreparedRooms:
 
     # --- interface for joins ---
 
+    def check_creation(self, claims: Claims, id: str) -> None:
+        """Raise ProtocolError not_found if a room does not exist, and the holder of a token may not create it."""
+        if self.sessions.settings.rooms.auto_create or claims.grants.room_create or id in self.sessions.rooms:
+            return
+        if not (id.startswith(REGISTRY) or self.get(id) or self.open_rooms.has(id)):
+            # By the first words, livekit-client tells this 404 from that of a server without /rtc/v1.
+            raise ProtocolError("not_found", "requested room does not exist, and rooms.auto_create is off")
+
     def check_opening_hours(self, id: str) -> None:
         """Raise ProtocolError room_not_open or room_over outside of the opening hours of a prepared room."""
         if id not in self.sessions.rooms:  # the changes of an open room are made by its owner
@@ -201,6 +214,7 @@ class PreparedRooms:
 
         `check_opening_hours` must have run before, which loads the settings that other workers have stored.
         """
+        self.open_rooms.follow(room.id)
         plan, record = self._plan_for(room.id), self.rule_store.find(room.id)
         if record is not NO_RECORD:
             rules = self._load_rules(room.id, record, plan, room.log.epoch)
@@ -226,6 +240,7 @@ class PreparedRooms:
     # --- open rooms ---
 
     def apply_to_open_room(self, room: Room) -> None:
+        self.open_rooms.follow(room.id)
         if (plan := self._plan_for(room.id)) is not None:
             room.decide(_changes_of(room.rules, plan), "", OPERATOR.peer)
         self._schedule_end(room)

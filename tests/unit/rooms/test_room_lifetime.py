@@ -2,10 +2,16 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
+
 import pytest
 
 from harness.processes.settings import node_settings
+from harness.simulation.nodes import Cluster
 from harness.simulation.plane import Client, Refusal, Stage
+from palaver.protocol.methods.prepared import ChangeRoomSettings, PrepareRoom
+from palaver.rooms.rule_values import PreparedRoomSettings
+from palaver.settings import load
 
 
 def test_empty_room_keeps_its_lock_and_epoch_until_its_empty_timeout() -> None:
@@ -64,3 +70,81 @@ def test_reopened_room_has_a_higher_epoch(stage: Stage) -> None:
         alice.call("leave")
         stage.enter("bob", room="another").call("leave")
     assert seen == sorted(set(seen))
+
+
+@pytest.mark.parametrize(
+    ("given", "is_livekit", "seconds"),
+    [
+        ({}, True, 20),
+        ({}, False, 0),
+        ({"EMPTY_SECONDS": "0"}, True, 0),
+        ({"EMPTY_SECONDS": "5"}, True, 5),
+        ({"DEPARTURE_SECONDS": "7"}, True, 7),
+    ],
+)
+def test_first_client_and_explicit_settings_decide_how_long_an_empty_room_stays(
+    given: dict[str, str], is_livekit: bool, seconds: int
+) -> None:
+    environ = {f"PALAVER_ROOMS__{name}": value for name, value in given.items()}
+    stage = Stage(load(environ=environ, base=node_settings(), dev=True))
+    for client in stage.enter("ada", dataPackets=is_livekit), stage.enter("bob", dataPackets=not is_livekit):
+        client.call("leave")
+    for _ in range(seconds):
+        assert stage.plane.sessions.rooms
+        stage.advance(1)
+    assert not stage.plane.sessions.rooms
+
+
+def test_prepared_room_needs_no_auto_create_and_keeps_livekits_default_through_a_change() -> None:
+    stage = Stage(node_settings(rooms={"auto_create": False}))
+    with pytest.raises(Refusal, match="not_found"):
+        stage.enter("ada")
+    stage.plane.prepared.prepare(PrepareRoom(id="room"))
+    ada = stage.enter("ada", dataPackets=True)
+    stage.plane.prepared.change("room", ChangeRoomSettings(max_peers=5))
+    ada.call("leave")
+    stage.advance(19)
+    assert stage.plane.sessions.rooms["room"].max_peers == 5
+
+
+def test_livekit_room_outlasts_a_reload_during_the_loss_of_its_owner() -> None:
+    cluster = Cluster("a", "b", "c")
+    ada = cluster.connect_at("a")
+    ada.join(token=cluster.token("ada"), dataPackets=True)
+    ada.call("leave")
+    cluster.advance(1)
+    cluster.kill(cluster.owner())
+    cluster.advance(10)
+    rooms = cluster.nodes[cluster.owner()].plane.sessions.rooms
+    cluster.enter_at(cluster.owner(), "ada").call("leave")
+    cluster.advance(19)
+    assert rooms
+    cluster.advance(2)
+    assert not rooms
+
+
+def test_room_that_has_lost_all_copies_reopens_without_auto_create_until_it_ends() -> None:
+    cluster = Cluster("a", "b", "c", settings=node_settings(rooms={"auto_create": False}))
+    cluster.connect_at("a").join(token=cluster.token("ada", roomCreate=True))
+    cluster.advance(1)
+    holders = cluster.owner(), cluster.successor()
+    (survivor,) = cluster.nodes.keys() - holders
+    for node in holders:
+        cluster.kill(node)
+    cluster.advance(10)
+    assert not cluster.nodes[survivor].plane.sessions.rooms
+    cluster.enter_at(survivor, "bob").call("leave")
+    with pytest.raises(Refusal, match="not_found"):
+        cluster.enter_at(survivor, "bob")
+
+
+@pytest.mark.parametrize(("outage_seconds", "reopens"), [(3500, True), (4300, False)])
+def test_long_meeting_can_reopen_for_an_hour_after_a_crash(outage_seconds: int, reopens: bool) -> None:
+    before, settings = Stage(), node_settings(rooms={"auto_create": False})
+    before.plane.prepared.open("room", PreparedRoomSettings(), 86_400)
+    before.plane.prepare(settings)()  # a reload
+    before.advance(10_000)
+    after = Stage(settings, ledger=before.ledger)
+    after.advance(10_000 + outage_seconds)
+    with nullcontext() if reopens else pytest.raises(Refusal, match="not_found"):
+        after.enter("ada")

@@ -239,7 +239,7 @@ class LiveKitParticipant(ClientEventListener):
         """Join the room or resume a session, and queue the first messages.
 
         Return False if the client was sent a `leave` message instead. Raise RequestRefused if the token is invalid, if
-        the node is busy, or if the client should try to resume at another node.
+        the room does not exist, if the node is busy, or if the client should try to resume at another node.
         """
         self._replay.allow(request)
         self._auto_subscribe_data = request.connection_settings.auto_subscribe_data_track
@@ -260,6 +260,8 @@ class LiveKitParticipant(ClientEventListener):
                 return False
         except RequestRefused as error:
             if HTTP_STATUS.get(error.reason) == HTTPStatus.UNAUTHORIZED or isinstance(error, RequestRefusedAsBusy):
+                raise
+            if error.reason == "not_found" and not request.reconnect:
                 raise
             if move := error.data.get("move"):
                 self._socket.send(SignalResponse(refresh_token=move["token"]))

@@ -129,6 +129,8 @@ class SessionHandler:
     node: str
     check_opening_hours: Callable[[str], object]
     """Function that raises ProtocolError room_not_open or room_over for a prepared room."""
+    check_creation: Callable[[Claims, str], None]
+    """Function that raises ProtocolError not_found for a room that the join may not create."""
     ends: SessionEnds
     forwarding: ClientForwarder | None = None
     features: list[SignalingFeature] = field(default_factory=list, init=False)
@@ -376,7 +378,7 @@ class SessionHandler:
             raise ProtocolError("session_ended", end.text, closeCode=end.code, **optional_data(move=end.move)) from None
 
     def _check_room_access(self, message: Message, request: JoinRequest, rules: RuleViews) -> None:
-        """Raise ProtocolError room_not_open, room_over, invitation_over or room_locked if the client may not enter.
+        """Raise ProtocolError not_found, room_not_open, room_over, invitation_over or room_locked if the client may not enter.
 
         Moderators are notified of a client that has to wait for approval.
         """
@@ -391,11 +393,12 @@ class SessionHandler:
         raise _locked(lock)
 
     def _find_lock(self, claims: Claims, name: str, rules: RuleViews) -> RoomLock | None:
-        """Return the lock that keeps a client out, or None. Raise ProtocolError room_not_open, room_over or invitation_over."""
+        """Return the lock that keeps a client out, or None. Raise the other errors of `_check_room_access`."""
         room = self.sessions.rooms.get(name)
         if room is not None and (claims.identity in room.peer_of or (room.parts and room.has_dispatched(claims))):
             return None
         self.check_opening_hours(name)
+        self.check_creation(claims, name)
         needs_approval = bool(claims.invitation) and self.auth.invitations.check(claims)
         return decide_entry(claims, rules, None, self.wall(), needs_approval=needs_approval).lock
 

@@ -313,11 +313,13 @@ def test_agent_job_ends_when_only_avatars_and_hidden_participants_remain_in_the_
     assert jobs_of(office.room) == {}
 
 
-@pytest.mark.parametrize("source", ["setting", "room"])
+@pytest.mark.parametrize("source", ["setting", "room", "livekit"])
 def test_caller_returning_within_the_grace_period_keeps_the_same_agent(source: str) -> None:
     office = Office(node_settings(agents={"departure_seconds": 5.0 if source == "setting" else 0.0}))
     if source == "room":
         office.room.rules.start_with(PreparedRoomSettings(empty_seconds=5.0), 0)
+    elif source == "livekit":
+        office.room.rules.start_with(PreparedRoomSettings(departure_seconds=5.0), 0)
     office.request()
     _, agent = start_agent(office, office.worker("ann"))
     office.caller.call("leave")
