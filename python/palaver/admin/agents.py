@@ -25,6 +25,7 @@ DISMISSED: Final = "the agent was dismissed"
 
 
 class DispatchAgentBody(Params, forbid_unknown_fields=True):
+    opaque_fields = ("metadata",)
     agent: Annotated[Name, Meta(description="Name under which the workers have registered.")]
     metadata: Annotated[Document, Meta(description="Text for the agent, such as JSON.")] = ""
     restart: Annotated[

@@ -387,6 +387,7 @@ class LeaseEnded(Event):
 class JobOffered(Event):
     """Offer of a job, which only one agent worker receives. To accept the offer, join the room with the token."""
 
+    opaque_fields = ("metadata",)
     job: str
     """Id of the offered job, which is also the identity under which the agent joins the room."""
     room: str

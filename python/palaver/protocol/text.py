@@ -167,10 +167,15 @@ def _text_field_getter(kind: type[Struct]) -> Callable[[Struct], tuple[Any, ...]
     """Return a function that extracts from a Struct the values of the fields whose text must be validated."""
     info = type_info(kind)
     assert isinstance(info, StructType)
-    names = [field.name for field in info.fields if field.name not in UNCHECKED_FIELDS and _may_be_text(field.type)]
+    names = [field.name for field in info.fields if _is_checked(kind, field.name) and _may_be_text(field.type)]
     if len(names) < 2:  # attrgetter only returns a tuple for two or more names
         return lambda value: tuple(getattr(value, field) for field in names)
     return attrgetter(*names)
+
+
+def _is_checked(kind: type[Struct], field: str) -> bool:
+    """Return whether the text of a field is validated. A class can exempt fields in its class variable `opaque_fields`."""
+    return field not in UNCHECKED_FIELDS and field not in getattr(kind, "opaque_fields", ())
 
 
 def _may_be_text(kind: Type) -> bool:
@@ -207,7 +212,7 @@ def _violations(value: Any, path: str) -> Iterator[tuple[str, str | None]]:
     elif isinstance(value, Struct):
         names = zip(value.__struct_fields__, value.__struct_encode_fields__, strict=True)
         for attribute, name in names:
-            if attribute not in UNCHECKED_FIELDS:
+            if _is_checked(type(value), attribute):
                 yield from _violations(getattr(value, attribute), f"{path}.{name}")
     elif isinstance(value, dict):
         for key, item in value.items():

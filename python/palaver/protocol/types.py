@@ -26,7 +26,9 @@ FREE_TEXT = {"free": True}
 Text = Annotated[str, Meta(max_length=1024, extra_json_schema=_TEXT, extra=FREE_TEXT)]
 """Human-written text without line breaks, such as the reason for a kick."""
 Label = Annotated[str, Meta(min_length=1, max_length=128, extra_json_schema=_NAME, extra=FREE_TEXT)]
-"""Short human-readable text of 1–128 characters, such as a display name or the key of an attribute."""
+"""Short human-readable text of 1–128 characters, such as the key of an attribute."""
+DisplayName = Annotated[str, Meta(min_length=1, max_length=256, extra_json_schema=_NAME, extra=FREE_TEXT)]
+"""Changed name of a participant. LiveKit's server allows 256 bytes."""
 TypedName = Annotated[str, Meta(max_length=128, extra_json_schema=_TEXT, extra=FREE_TEXT)]
 """Display name that a participant has typed into a form. An empty name counts as omitted."""
 MAX_TOKEN_BYTES: Final = 16 * 1024

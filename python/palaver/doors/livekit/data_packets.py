@@ -31,10 +31,11 @@ from palaver.features.agents.jobs import jobs_of
 from palaver.features.livekit_data.feature import DataClients, LiveKitData, data_clients
 from palaver.protocol import events
 from palaver.protocol.codec import MAX_NESTING, json_nests_deeper
+from palaver.protocol.errors import ProtocolError
 from palaver.protocol.events import LossyMessage, Message
 from palaver.protocol.methods.conversation import MAX_DATA, SendMessage
 from palaver.protocol.methods.session import EMPTY, Empty
-from palaver.protocol.types import LIVEKIT_KIND, Params
+from palaver.protocol.types import LIVEKIT_INGRESS, LIVEKIT_KIND, Params
 from palaver.rooms.event_dispatcher import Recipients
 from palaver.rooms.participant import Participant
 from palaver.rooms.rights import Claims
@@ -55,6 +56,8 @@ MAX_DESTINATIONS: Final = 1000
 """Maximum length of a packet's list of recipients, as for `sendMessage`. In a larger room, the limit is the room's size."""
 MAX_DATA_NESTING: Final = MAX_NESTING - 2
 """Maximum nesting of a message's data, in levels. The JSON-RPC envelope and its params take the other two levels."""
+MAX_SERVER_DATA: Final = 63 * 1024
+"""Maximum size of the payload of SendData, in bytes. With its other fields, the packet fits into a data channel's 64 KiB."""
 MAX_NONCES: Final = 10_000
 """Number of nonces of user packets that a node remembers, to drop the packets of repeated requests."""
 UNFORWARDED_KINDS: Final = frozenset({None, "speaker", "metrics"})
@@ -65,7 +68,7 @@ a permission that no participant has here."""
 class DataBody(MessageBody, forbid_unknown_fields=True):
     """Payload and recipients of a SendData request."""
 
-    data: Annotated[bytes, Meta(max_length=MAX_DATA)]
+    data: Annotated[bytes, Meta(max_length=MAX_SERVER_DATA)]
     has_topic: bool = True
     """Whether the request has named a topic. If not, `topic` is only for the clients of the signaling protocol."""
     nonce: Annotated[bytes, Meta(max_length=16)] = b""
@@ -228,13 +231,18 @@ class DataPacketRouter:
         administration, body = self._administration, call.body
         room = administration.find_room(call.path["room"])
         require_data_rights(call.caller, room)
+        peers, fits_message = recipients_of(room, body), len(body.data) <= MAX_DATA
+        if not fits_message and any(
+            _reads_messages(room.participants[peer]) for peer in peers.difference(data_clients(room))
+        ):
+            raise ProtocolError("too_large", f"recipients that are not LiveKit clients take at most {MAX_DATA} bytes")
         if self._is_repeated(room, OPERATOR.peer, body.nonce):
             return EMPTY
         kind = events.LossyMessage if body.lossy else events.Message
         id, at = administration.sessions.new_id("m"), int(administration.wall() * 1000)
         message = kind(OPERATOR.peer, OPERATOR.identity, body.topic, data_of(body.data), id, at)
         user = UserPacket(payload=body.data, topic=body.topic if body.has_topic else None, nonce=body.nonce)
-        if others := self._send_user_packet(room, message, user, recipients_of(room, body)):
+        if (others := self._send_user_packet(room, message, user, peers)) and fits_message:
             room.messages.send(message, frozenset(others))
         return EMPTY
 
@@ -243,6 +251,10 @@ class DataPacketRouter:
         if peer in data_clients(room):
             self.delivery.replay(room, peer, call.body.received)
         return EMPTY
+
+
+def _reads_messages(participant: Participant) -> bool:
+    return not participant.grants.recorder and LIVEKIT_INGRESS not in participant.attributes
 
 
 def require_data_rights(caller: Claims | None, room: Room) -> None:

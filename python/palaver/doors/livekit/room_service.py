@@ -23,7 +23,7 @@ from palaver.admin.requests import AdminRequest
 from palaver.admin.rooms import FOR_LIVEKIT
 from palaver.admin.schemas import MAX_PAGE, ParticipantPage, ParticipantView, RoomPage, RoomView
 from palaver.doors.guard import AdmittedRequest
-from palaver.doors.livekit.data_packets import DEFAULT_TOPIC, data_of
+from palaver.doors.livekit.data_packets import DEFAULT_TOPIC, MAX_SERVER_DATA, data_of
 from palaver.doors.livekit.data_track_router import describe_data_tracks
 from palaver.doors.livekit.ids import participant_sid, peer_of, producer_of, room_sid
 from palaver.doors.livekit.room_view import as_uint32, attribute_changes, client_of, permission_of, profile_of
@@ -31,7 +31,6 @@ from palaver.doors.livekit.track import MIME_TYPES, SOURCES, Track
 from palaver.doors.livekit.twirp import Method, TwirpError
 from palaver.doors.requests import claims_of, error_of
 from palaver.features.agents.jobs import MAX_JOBS, ROOM_AGENT
-from palaver.protocol.methods.conversation import MAX_DATA
 from palaver.protocol.types import LIVEKIT_METADATA
 from palaver.rooms.reserved import REGISTRY
 from palaver.rooms.rights import Claims, RoleDemotions, is_moderator
@@ -286,8 +285,8 @@ class RoomService:
 
     async def send_data(self, request: api.SendDataRequest, claims: Claims) -> api.SendDataResponse:
         require_admin(claims, request.room)
-        if len(request.data) > MAX_DATA:
-            raise TwirpError("invalid_argument", f"data can have at most {MAX_DATA} bytes")
+        if len(request.data) > MAX_SERVER_DATA:
+            raise TwirpError("invalid_argument", f"data can have at most {MAX_SERVER_DATA} bytes")
         body: dict[str, Any] = {"topic": request.topic or DEFAULT_TOPIC, "data": request.data}
         if request.destination_identities:
             body["identities"] = [*request.destination_identities]

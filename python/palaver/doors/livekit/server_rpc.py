@@ -57,6 +57,7 @@ ERROR_CODES: Final = {
 
 
 class RpcBody(Params):
+    opaque_fields = ("payload",)
     identity: str
     method: str
     payload: str

@@ -10,6 +10,7 @@ from palaver.protocol.types import (
     AttributeValue,
     ChatSetting,
     Count,
+    DisplayName,
     Label,
     ListedPeers,
     Name,
@@ -59,7 +60,7 @@ class DeleteMessages(Params):
 
 class UpdatePeer(Params):
     peer: Annotated[Name | None, Meta(description="Peer id of the participant. Default: your own.")] = None
-    name: Label | None = None
+    name: DisplayName | None = None
     attributes: Changes = {}
 
 
