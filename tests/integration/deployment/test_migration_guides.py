@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from pathlib import Path
 
 import aiohttp
@@ -17,6 +18,7 @@ from harness.programs.manual import code_blocks, run_example, wait_for_line
 from harness.programs.npm import link_client, needs_websocket
 from harness.suite.waiting import TIMEOUT_SECONDS
 from palaver.client import connect
+from palaver.settings.describe import all_settings
 
 pytestmark = pytest.mark.quick
 
@@ -58,3 +60,12 @@ async def test_mediasoup_migration_example_issues_tokens(monkeypatch: pytest.Mon
                 await ada.join("garden")
                 (room,) = await (await http.get("/rooms")).json(content_type=None)
                 assert (room["id"], room["participants"]) == ("garden", 1)
+
+
+def test_table_of_livekits_settings_names_only_settings_that_exist() -> None:
+    guide = (Path(__file__).parents[3] / "docs/coming-from-livekit.md").read_text("utf-8")
+    section = guide.partition("\n## From livekit.yaml\n")[2].partition("\n## ")[0]
+    cells = [row.split("|")[3] for row in section.splitlines() if row.startswith("|")]
+    named = {name for cell in cells for name in re.findall(r"`(\w+\.\w+)", cell)}
+    assert "rooms.auto_create" in named
+    assert named <= {setting.path for setting in all_settings()}
