@@ -138,6 +138,7 @@ class _Rooms(TypedDict, total=False):
     listed_peers: int | str
     departure_seconds: float | str
     auto_create: bool | str
+    remote_unmute: bool | str
 
 class _Auth(TypedDict, total=False):
     keys: Mapping[str, str] | str
@@ -367,6 +368,7 @@ _Settings = TypedDict(
         "rooms.listed_peers": int | str,
         "rooms.departure_seconds": float | str,
         "rooms.auto_create": bool | str,
+        "rooms.remote_unmute": bool | str,
         "auth.keys": Mapping[str, str] | str,
         "auth.jwks": Sequence[str],
         "auth.jwks_seconds": float | str,
@@ -553,6 +555,7 @@ _SettingName: TypeAlias = Literal[
     "rooms.listed_peers",
     "rooms.departure_seconds",
     "rooms.auto_create",
+    "rooms.remote_unmute",
     "auth.keys",
     "auth.jwks",
     "auth.jwks_seconds",

@@ -384,6 +384,10 @@ class RoomSettings(Struct, frozen=True, forbid_unknown_fields=True):
         "Let any join open its room. false: in all protocols, a join gets `not_found` unless an API has opened or prepared the "
         "room, or the token has `roomCreate`. Must match on all nodes.",
     ] = True
+    remote_unmute: Annotated[
+        bool,
+        "Let your server and moderators turn on the muted microphone or camera of a LiveKit client, without consent.",
+    ] = False
 
 
 class MediaSettings(Struct, frozen=True, forbid_unknown_fields=True):

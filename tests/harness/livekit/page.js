@@ -1,7 +1,7 @@
 // Participant with livekit-client. It has the commands of python_sdk.py, and `display` for the CSS of a video element.
 globalThis.participant = (() => {
   const { Room, RoomEvent, Track, DisconnectReason, VideoQuality } = LivekitClient;
-  const room = new Room({ singlePeerConnection: true });
+  const room = globalThis.createRoom?.(LivekitClient) ?? new Room({ singlePeerConnection: true });
   const messages = [];
   const received = {};
   const heights = {};

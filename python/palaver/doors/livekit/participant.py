@@ -41,7 +41,7 @@ from palaver.doors.livekit.media_sections import (
     sort_layers,
 )
 from palaver.doors.livekit.moves import move_messages
-from palaver.doors.livekit.publications import REFUSALS, TRANSPORT, Publications
+from palaver.doors.livekit.publications import REFUSALS, TRANSPORT, Publications, mute_request
 from palaver.doors.livekit.resume_state import (
     GENERATION_STEP,
     VERSION_STEP,
@@ -511,6 +511,9 @@ class LiveKitParticipant(ClientEventListener):
             case events.YouSubscriptions():
                 self.subscriptions.assign(event)
                 self.refresh_token()
+            case events.YouUnmuteRequested() if self._plane.auth.settings.rooms.remote_unmute:
+                for producer in event.producers:
+                    self._socket.send(mute_request(producer, is_muted=False))
             case events.YouMoved():
                 self._has_moved = True
                 for message in move_messages(event, self._view):

@@ -457,9 +457,9 @@ class Publications:
             self.send(SignalResponse(track_subscribed=rtc.TrackSubscribed(track_sid=track_sid(producer))))
 
 
-def mute_request(producer: str) -> SignalResponse:
-    """Return the message that makes a client mute one of its tracks."""
-    return SignalResponse(mute=rtc.MuteTrackRequest(sid=track_sid(producer), muted=True))
+def mute_request(producer: str, *, is_muted: bool = True) -> SignalResponse:
+    """Return the message that makes a client mute or unmute one of its tracks."""
+    return SignalResponse(mute=rtc.MuteTrackRequest(sid=track_sid(producer), muted=is_muted))
 
 
 def _unpublished(producer: str) -> SignalResponse:

@@ -272,7 +272,8 @@ class RoomService:
     ) -> api.MuteRoomTrackResponse:
         """Mute or unmute a track.
 
-        The participant can undo the mute. Unmuting a microphone or camera only sends the participant a request to unmute.
+        The participant can undo the mute. Unmuting a microphone or camera sends the participant a request, which a
+        LiveKit client gets only with `rooms.remote_unmute`, because its SDK obeys without asking.
         """
         require_admin(claims, request.room)
         producer = producer_of(request.track_sid)
