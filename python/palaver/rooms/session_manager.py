@@ -281,8 +281,8 @@ class JoinRequest(Struct, frozen=True):
     traits: dict[str, str] | None = None
     previous_ticket: str = ""
     """Ticket of the lost session that the client replaces by itself, if any."""
-    is_livekit: bool = False
-    """Whether the client uses LiveKit's protocol."""
+    needs_departure_timeout: bool = False
+    """Whether the client expects an empty room to outlast a reload, as LiveKit's clients do."""
 
     @property
     def token_claims(self) -> Claims:
@@ -512,21 +512,27 @@ class SessionManager:
         return participant
 
     def _room_for(self, request: JoinRequest) -> Room:
-        """Return the room of a join, and open it if necessary. A LiveKit client that comes first brings LiveKit's defaults."""
+        """Return the room of a join, and open it if necessary. The first client decides about the departure timeout."""
         room = self.rooms.get(request.room)
         if request.room.startswith(REGISTRY):
             return room or self._open(request.room, request.call)
         if room is None:
             plan = _preset_of(request.claims.room_config)
-            room = self._open(request.room, request.call, self.with_departure(plan) if request.is_livekit else plan)
-        if request.is_livekit and not request.claims.job and all(map(room.is_owned, room.peer_of)):
-            plan = self.with_departure(room.plan)  # the room may be prepared, or opened for a move or an agent
+            room = self._open(
+                request.room, request.call, self.with_departure(plan) if request.needs_departure_timeout else plan
+            )
+        if (
+            request.needs_departure_timeout
+            and not request.claims.has_own_entry
+            and all(map(room.is_owned, room.peer_of))
+        ):
+            plan = self.with_departure(room.plan)  # the room may be prepared, or opened in advance
             if plan != room.plan:
                 room.decide({PLAN: plan}, "", None)
         return room
 
     def with_departure(self, plan: PreparedRoomSettings | None) -> PreparedRoomSettings:
-        """Return the settings of a room with the default for LiveKit's departure timeout."""
+        """Return the settings of a room with the node's departure timeout."""
         rooms = self.settings.rooms
         return replace(plan or PreparedRoomSettings(), departure_seconds=rooms.empty_seconds or rooms.departure_seconds)
 

@@ -148,3 +148,21 @@ def test_long_meeting_can_reopen_for_an_hour_after_a_crash(outage_seconds: int, 
     after.advance(10_000 + outage_seconds)
     with nullcontext() if reopens else pytest.raises(Refusal, match="not_found"):
         after.enter("ada")
+
+
+def test_room_that_has_ended_on_one_side_of_a_partition_can_still_reopen() -> None:
+    cluster = Cluster("a", "b", "c", settings=node_settings(rooms={"auto_create": False}))
+    cluster.connect_at("a").join(token=cluster.token("ada", roomCreate=True))
+    cluster.advance(1)
+    cluster.enter_at(cluster.owner(), "host")
+    (outsider,) = cluster.others(cluster.owner(), cluster.successor())
+    cluster.partition([outsider], cluster.others(outsider))
+    cluster.advance(10)
+    cluster.enter_at(outsider, "bob").call("leave")
+    cluster.heal_partition()
+    cluster.advance(10)
+    for node in cluster.others(outsider):
+        cluster.kill(node)
+    cluster.advance(10)
+    assert not cluster.nodes[outsider].plane.sessions.rooms
+    cluster.enter_at(outsider, "host")

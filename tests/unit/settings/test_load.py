@@ -12,7 +12,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from palaver.errors import SettingsError
-from palaver.settings import GatewaySettings, Override, Settings, load, read, remarks
+from palaver.settings import GatewaySettings, Override, RoomSettings, Settings, load, read, remarks
 from palaver.settings.describe import Setting, all_settings
 from palaver.settings.load import settings_of_node
 
@@ -203,8 +203,11 @@ def test_every_default_setting_loads_from_the_environment_despite_stray_quotes_o
     setting: Setting, surplus: str
 ) -> None:
     text = setting.default if setting.is_text else json.dumps(setting.default)
+    expected = (
+        Settings(rooms=RoomSettings(departure_seconds=0)) if setting.path == "rooms.empty_seconds" else Settings()
+    )
     if setting.path != "media.turn_secret" or surplus == "{}":
-        assert load(environ={setting.env: surplus.format(text)}) == Settings()
+        assert load(environ={setting.env: surplus.format(text)}) == expected
 
 
 @pytest.mark.parametrize(

@@ -32,7 +32,8 @@ globalThis.createRoom = ({ Room, BaseKeyProvider, AudioPresets }) => {
   });
   globalThis.encrypt = async (identities) => {
     for (const identity of identities) {
-      const key = await crypto.subtle.importKey("raw", new TextEncoder().encode(identity), "HKDF", false, ["deriveBits", "deriveKey"]);
+      const secret = new TextEncoder().encode(identity);
+      const key = await crypto.subtle.importKey("raw", secret, "HKDF", false, ["deriveBits", "deriveKey"]);
       keyProvider.onSetEncryptionKey(key, identity, 0);
     }
     await room.setE2EEEnabled(true);
