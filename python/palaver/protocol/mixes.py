@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Annotated, Final, Literal, get_args
+from typing import Annotated, Any, Final, Literal, get_args
 
 from msgspec import Meta
 
@@ -13,6 +13,7 @@ Layout = Literal["grid", "speaker", "audio"]
 """Content of a mix: all cameras in equal tiles, the current speaker large, or only audio."""
 LayoutOrNone = Literal["none", "grid", "speaker", "audio"]
 MixState = Literal["starting", "recording", "mixing", "complete", "failed", "aborted"]
+ImageSuffix = Literal["index", "timestamp", "none"]
 H264Profile = Literal["baseline", "main", "high"]
 Format = Literal["mp4", "ogg", "mp3"]
 """File format of a mix, which is also the suffix of its name."""
@@ -24,6 +25,9 @@ Labels = Annotated[bool, Meta(description="Whether the tiles show names.")]
 
 DEFAULT_FILE: Final = "room.mp4"
 """Name of a mix in the folder of its recording."""
+IMAGE_SUFFIX: Final = ".jpeg"
+LONGEST_IMAGE_ENDING: Final = f"_20260302140005007{IMAGE_SUFFIX}"
+"""Example of the longest text that follows the prefix in the name of an image."""
 LOCK_FILE: Final = ".lock"
 """File in the folder of a recording. Recorders hold a shared lock on the file, and a node that mixes an exclusive lock."""
 RESERVED_BYTES: Final = 100_000_000
@@ -72,10 +76,36 @@ class Mp4Options(Result, forbid_unknown_fields=True):
     sample_rate: Literal[16000, 24000, 32000, 44100, 48000] = 48000
 
 
+class ImageOutput(Result):
+    """Request for JPEG images of a mix at a fixed interval."""
+
+    key: Annotated[str, Meta(description="Prefix of the keys in a store, without `recording.s3_prefix`.")]
+    file: Annotated[str, Meta(description="Prefix of the paths below `recording.folder`, if there is no store.")]
+    suffix: ImageSuffix
+    interval_s: int
+    width: int
+    height: int
+
+
+class ImageSeries(Result):
+    """Images of one output in one part of a recording."""
+
+    count: int
+    prefix: Annotated[str, Meta(description="Prefix of the keys in a store, or of the absolute paths.")] = ""
+
+
 class EgressOptions(Result):
     """Options of a recording that only LiveKit's Egress service sets."""
 
     light: Annotated[bool, Meta(description="Whether the background is white.")] = False
+    single_tile: Annotated[bool, Meta(description="Whether the largest tile fills the frame.")] = False
+    images: list[ImageOutput] = []
+    request: Annotated[dict[str, Any], Meta(description="LiveKit's request, without paths and credentials.")] = {}
+
+    @property
+    def has_effect(self) -> bool:
+        """Whether a node of release 0.7, which ignores these options, would give another result."""
+        return self != EgressOptions(request=self.request)
 
 
 class Period(Result):
@@ -110,6 +140,7 @@ class RecordingPart(Result):
     seconds: float = 0.0
     spans: Annotated[list[Period], Meta(description="Periods that the part covers.")] = []
     objects: Annotated[list[RecordedObject], Meta(description="Uploaded files, beginning with the mixed one.")] = []
+    images: Annotated[list[ImageSeries], Meta(description="Images of an egress, which `objects` omits.")] = []
 
 
 class Mix(Result):
@@ -146,7 +177,9 @@ class Mix(Result):
 
     def merge_parts(self, parts: Iterable[RecordingPart]) -> None:
         """Add unknown parts, and replace known ones by later versions."""
-        latest = {part.id: part for part in sorted([*parts, *self.parts], key=lambda part: part.updated)}
+        # A node of release 0.7 passes a part on without its images.
+        versions = sorted([*parts, *self.parts], key=lambda part: (part.updated, bool(part.images)))
+        latest = {part.id: part for part in versions}
         self.parts = sorted(latest.values(), key=lambda part: (part.number, part.started))
 
     @property
@@ -158,6 +191,10 @@ class Mix(Result):
     def object_key(self) -> str:
         """Key of the first part's mix in a store, without the prefix of the settings."""
         return self.key or self.file
+
+    @property
+    def image_outputs(self) -> list[ImageOutput]:
+        return [] if self.egress is None else self.egress.images
 
     @property
     def needs_video(self) -> bool:

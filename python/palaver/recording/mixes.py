@@ -619,3 +619,4 @@ def _learn(mix: Mix, other: Mix) -> None:
     mix.merge_parts(other.parts)
     mix.stopped, mix.error = mix.stopped or other.stopped, mix.error or other.error
     mix.retries = max(mix.retries, other.retries)
+    mix.egress = mix.egress or other.egress  # a node of release 0.7 drops the options

@@ -21,15 +21,25 @@ import msgspec
 from msgspec.structs import replace
 
 from palaver.observe.child_processes import CHILDREN
-from palaver.protocol.mixes import RESERVED_BYTES, Mix, RecordingPart, default_file, format_of
+from palaver.protocol.mixes import (
+    IMAGE_SUFFIX,
+    RESERVED_BYTES,
+    ImageSeries,
+    Mix,
+    RecordedObject,
+    RecordingPart,
+    default_file,
+    format_of,
+)
 from palaver.protocol.object_store import S3Store
-from palaver.recording import part_folder
+from palaver.recording import part_folder, part_images
 from palaver.recording.lifecycle import Cause, StepFailed
 from palaver.recording.recording_result import MAX_MISSING, NEVER_BEGAN, part_spans
 from palaver.recording.upload import UploadJob, UploadResult, read_progress
 from palaver.recording.upload_scheduler import UPLOAD_WAITS, UploadScheduler
 from palaver.settings import LiveSettings
 from palaver.storage.disk_threads import on_disk
+from palaver.tasks import run_in_daemon_thread
 
 MAX_MIXERS: Final = 2
 """Maximum number of mixer processes of a node. With two, a long recording does not hold up all short ones."""
@@ -106,8 +116,8 @@ class PartProcessor:
         options = msgspec.json.encode(replace(mix.mp4, file="")).decode()
         arguments = ["mix", str(folder), "--json", "--layout", mix.layout, "--to", str(target), "--mp4", options]
         arguments += ["--channels", mix.channels, "--labels" if mix.labels else "--no-labels", "--for-node"]
-        if mix.egress is not None:
-            arguments += ["--egress", msgspec.json.encode(mix.egress).decode()]
+        if mix.egress is not None:  # without the request, because all users can read a command line
+            arguments += ["--egress", msgspec.json.encode(replace(mix.egress, request={})).decode()]
         report: dict[str, Any] = {"event": ""}
         last_text = ""
         async with _process("palaver", *arguments, stderr=STDOUT) as process:
@@ -122,6 +132,7 @@ class PartProcessor:
         if report["event"] == "mixed":
             part.path, part.bytes, part.seconds = report["path"], report["bytes"], report["seconds"]
             part.first_media, part.missing = report["firstMedia"], report["missing"][:MAX_MISSING]
+            part.images = [ImageSeries(count) for count in report.get("images", ())]
         elif report["event"] == "empty":
             raise StepFailed(last_text, Cause.NO_MEDIA)
         else:
@@ -137,7 +148,7 @@ class PartProcessor:
         await on_disk(folder, read_progress, folder)  # logs a damaged file, because the uploader's process has no log
 
         def note(failure: UploadResult) -> None:
-            part.objects = failure.objects
+            part.objects = _without_images(failure.objects)
             report(UPLOAD_WAITS + failure.error)
 
         list_files = partial(self._object_keys, mix, part, folder, requested)
@@ -149,10 +160,13 @@ class PartProcessor:
             result = await self.uploads.upload(requested, folder, list_files, note)
         finally:
             self.requested_stores.pop(mix.id, None)
-        part.objects = result.objects
+        part.objects = _without_images(result.objects)
         has_store = bool(requested or result.objects or self._settings.recording.s3_bucket)
         if error := result.error or (STORE_UNKNOWN if mix.has_store and not has_store else ""):
             raise StepFailed(f"the upload has failed, and the files stay at {part.path or folder}: {error}")
+        if part.path and part.images and not has_store:
+            _name_images(part, [f"{folder.parent}/{output.file}" for output in mix.image_outputs])
+            await run_in_daemon_thread(part_images.copy_images, folder, mix, part)  # may take long on a healthy disk
         if mix.layout == "none" or (has_store and not requested):  # the sources belong to the result
             await on_disk(folder, _raise_if_gone, folder)
             await _note_absent_files(part, folder)
@@ -164,11 +178,11 @@ class PartProcessor:
     ) -> tuple[dict[str, str], dict[str, str]]:
         """Return the key for each file to upload, the mix first, and the fallback keys. Raise StepFailed or _MixGone.
 
-        The store of a request gets only the mix, if there is one.
+        The store of a request gets only the mix and its images, if there is a mix.
         """
         _raise_if_gone(folder)
         prefix = "" if requested else self._settings.recording.s3_prefix
-        suffix = "" if part.number == 1 else f"-part{part.number}-{part.id}"  # a partition can repeat a number
+        suffix = _part_suffix(part)
         own_prefix = f"{prefix}{mix.id}{suffix}/"
         keys, fallback_keys = {}, {}
         if mix.layout != "none" and part.path:
@@ -179,6 +193,9 @@ class PartProcessor:
             # An egress and a request with its own store choose the exact key, and a key with the recording's id is unique.
             if not (requested or mix.key or stem.startswith(f"{mix.id}/")):
                 fallback_keys[part.path] = own_prefix + default_file(format_of(mix.file))
+            _name_images(part, [prefix + output.key for output in mix.image_outputs])
+            for file, key in part_images.named_images(folder, mix, part):
+                keys[str(file)] = key
         if not (keys and requested):
             files = [
                 *part_folder.media_files(folder),
@@ -191,6 +208,22 @@ class PartProcessor:
 
 class _MixGone(Exception):
     """Absence of the mixed file of a part that waits for its upload."""
+
+
+def _part_suffix(part: RecordingPart) -> str:
+    return "" if part.number == 1 else f"-part{part.number}-{part.id}"  # a partition can repeat a number
+
+
+def _name_images(part: RecordingPart, prefixes: list[str]) -> None:
+    part.images = [
+        ImageSeries(series.count, prefix + _part_suffix(part))
+        for series, prefix in zip(part.images, prefixes, strict=False)
+    ]
+
+
+def _without_images(objects: list[RecordedObject]) -> list[RecordedObject]:
+    """Return the objects that a status lists. Thousands of images would not fit into a webhook."""
+    return [stored for stored in objects if not stored.key.endswith(IMAGE_SUFFIX)]
 
 
 async def _note_absent_files(part: RecordingPart, folder: Path) -> None:

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from palaver.protocol.mixes import LOCK_FILE, Mix, RecordingPart, default_file, format_of
-from palaver.recording import part_folder
+from palaver.recording import part_folder, part_images
 from palaver.recording.lifecycle import (
     PartFiles,
     Step,
@@ -96,6 +96,7 @@ def _release(folder: Path, mix: Mix, part: RecordingPart, files: PartFiles, *, d
     if deletes_uploaded and part.state != "failed" and is_confirmed(mix, part, files):
         if files.has_mix:
             Path(part.path).unlink(missing_ok=True)
+        part_images.delete_originals(folder)
         for name in confirmed_sources(part, files):
             (folder / name).unlink(missing_ok=True)
     if why_no_retry(mix, part, part_folder.list_files(folder, mix, part)):
@@ -111,6 +112,8 @@ def _release(folder: Path, mix: Mix, part: RecordingPart, files: PartFiles, *, d
 def _remove(folder: Path, mix: Mix, part: RecordingPart, files: PartFiles) -> None:
     if files.has_mix:
         Path(part.path).unlink(missing_ok=True)
+    part_images.delete_copies(folder, mix, part)
+    part_images.delete_originals(folder)
     kept = (part_folder.STATUS_FILE, part_folder.PART_FILE, LOCK_FILE)
     hidden = [file for file in folder.glob(".*") if file.name not in kept and not file.is_dir()]
     # A node of release 0.4.0 that stops just as its mixer ends has the mix made again, under a numbered name.

@@ -22,7 +22,7 @@ from urllib.parse import urlsplit
 import msgspec
 from msgspec import Struct
 
-from palaver.protocol.mixes import RecordedObject
+from palaver.protocol.mixes import IMAGE_SUFFIX, RecordedObject
 from palaver.protocol.object_store import S3Store
 from palaver.recording import store_errors
 from palaver.storage.files import write_atomically
@@ -40,7 +40,10 @@ CONTENT_TYPES: Final = {
     ".webm": "video/webm",
     ".mkv": "video/x-matroska",
     ".json": "application/json",
+    IMAGE_SUFFIX: "image/jpeg",
 }
+IMAGES_PER_SAVE: Final = 100
+"""Number of uploaded images after which the progress is stored. Each write has the entries of all files."""
 RESPONSE_SECONDS: Final = 60.0
 """Timeout for each response during an upload, in seconds."""
 PROBE_SECONDS: Final = 5.0
@@ -118,8 +121,10 @@ class Uploader:
             status = os.fstat(file.fileno())
             name = f"{url} {status.st_size} {status.st_mtime_ns}"  # a changed file or store starts anew
             progress = self._progress.setdefault(name, _FileProgress())
+            if progress.is_complete:
+                return RecordedObject(key, url, status.st_size)
             try:
-                if not (progress.is_complete or (fallback_key and progress.is_taken)):
+                if not (fallback_key and progress.is_taken):
                     condition = {"IfNoneMatch": "*"} if fallback_key else {}
                     self._send(file.fileno(), status.st_size, target, condition, progress)
                     progress.is_complete = True
@@ -134,7 +139,8 @@ class Uploader:
                     with suppress(ClientError):  # without this permission, the bucket's rules expire the chunks
                         self._client.abort_multipart_upload(**target, UploadId=progress.upload_id)
             finally:
-                self._save()
+                if not (progress.is_complete and path.suffix == IMAGE_SUFFIX and len(self._progress) % IMAGES_PER_SAVE):
+                    self._save()
         return RecordedObject(key, url, status.st_size) if progress.is_complete else self.upload(path, fallback_key)
 
     def _send(

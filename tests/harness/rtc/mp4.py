@@ -68,7 +68,7 @@ def _stamped(encoded: list[Any], start: float, step_ms: int) -> list[Any]:
 
 
 class Mp4:
-    """Decoded content of a small MP4, OGG or MP3 file. Times are seconds."""
+    """Decoded content of a small MP4, OGG, MP3 or JPEG file. Times are seconds."""
 
     def __init__(self, path: Path) -> None:
         self.path = path

@@ -243,7 +243,7 @@ async def test_any_node_starts_lists_and_stops_a_livekit_egress(tmp_path: Path) 
             await egress.stop_egress(api.StopEgressRequest(egress_id=first))
             info = await wait_for(egress, first, has_ended)
             assert (info.status, info.error) == (api.EGRESS_ABORTED, "the recording was stopped before it began")
-            assert not info.file_results
+            assert [*info.file_results] == [api.FileInfo(filename="first.mp4")]
 
             request = api.StartEgressRequest(
                 room_name="room", template={"layout": "speaker-light"}, outputs=[{"file": {}}]

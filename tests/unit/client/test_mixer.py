@@ -13,10 +13,11 @@ from typer.testing import CliRunner
 from harness.rtc.mp4 import BLUE, GREEN, RED, Mp4, encoded_tone, encoded_video, needs_fonts
 from palaver.cli.app import build_app
 from palaver.client.recording import RecordingError
-from palaver.protocol.mixes import EgressOptions, Layout, Mp4Options
+from palaver.protocol.mixes import EgressOptions, ImageOutput, Layout, Mp4Options
 from palaver.recording.file_repair import repair_file
 from palaver.recording.mixing.layout import MAX_TILES, arrange
 from palaver.recording.mixing.mixer import NothingRecorded, mix_recording
+from palaver.recording.part_images import image_file
 from palaver.recording.recording_folder import LiveStream, RecordingFolder
 
 SMALL = Mp4Options(width=320, height=180, fps=10)
@@ -98,6 +99,42 @@ def test_light_layout_has_white_where_the_dark_one_has_black(call: Path, grid: M
     light = Mp4(Path(mix_recording(call, tmp_path / "a.mp4", "grid", SMALL, egress=EgressOptions(light=True)).path))
     shares = [mp4.share(color, 1.5) for mp4 in (grid, light) for color in ((0, 0, 0), (255, 255, 255), RED)]
     assert shares == pytest.approx([0.5, 0, 0.25, 0, 0.5, 0.25], abs=0.06)
+
+
+def test_single_tile_shows_only_the_speaker_or_a_shared_screen(call: Path, tmp_path: Path) -> None:
+    mix_recording(call, tmp_path / "a.mp4", "speaker", SMALL, egress=EgressOptions(single_tile=True))
+    single = Mp4(tmp_path / "a.mp4")
+    assert min(single.share(RED, 1.2), single.share(BLUE, 3.9), single.share(GREEN, 4.8)) > 0.9
+
+
+def test_images_show_the_call_at_their_interval_up_to_a_limit(
+    call: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("palaver.recording.mixing.image_writer.MAX_IMAGES", 5)
+    outputs = [
+        ImageOutput("", "", "index", 1, 160, 90),
+        ImageOutput("", "", "none", 1, 101, 101),
+        ImageOutput("", "", "index", 4, 1, 1),
+    ]
+    result = mix_recording(call, tmp_path / "a.mp4", "grid", SMALL, labels=False, egress=EgressOptions(images=outputs))
+    assert (result.images, result.missing) == ([5, 6, 2], ["the images end after the first 5"])
+    shares = [[Mp4(image_file(call, 0, index)).share(color, 0) for color in (RED, BLUE, GREEN)] for index in (0, 2, 4)]
+    assert np.array(shares) == pytest.approx(np.array([[1, 0, 0], [0.25, 0.25, 0], [0, 0.03, 0.62]]), abs=0.05)
+    square = Mp4(image_file(call, 1, 0))
+    assert (square.codecs, square.size, square.share(RED, 0)) == (
+        ["mjpeg"],
+        (101, 101),
+        pytest.approx(9 / 16, abs=0.04),
+    )
+
+
+def test_first_image_waits_for_video_that_begins_after_the_audio(tmp_path: Path) -> None:
+    folder = RecordingFolder(tmp_path, "room", 0)
+    write_file(folder, ALICE, "VP8", encoded_video("VP8", RED, 1, 2), encoded_tone(400, 0, 2))
+    folder.add_scene(0, [ALICE])
+    options = EgressOptions(images=[ImageOutput("", "", "index", 10, 160, 90)])
+    assert mix_recording(finish(folder, 2), tmp_path / "a.mp4", "grid", SMALL, egress=options).images == [1]
+    assert Mp4(image_file(folder.path, 0, 0)).share(RED, 0) > 0.9
 
 
 @needs_fonts

@@ -54,7 +54,7 @@ FILLED = {
     agent_dispatch.AgentDispatch: "id agent_name room metadata state restart_policy",
     agent_dispatch.AgentDispatchState: "jobs",
     egress.EgressInfo: "egress_id room_id room_name source_type status started_at ended_at updated_at room_composite "
-    "file_results file error error_code details",
+    "file_results image_results file error error_code details",
     egress.FileInfo: "filename started_at ended_at duration size location",
     ingress.IngressInfo: "ingress_id name stream_key url input_type bypass_transcoding enable_transcoding audio video "
     "room_name participant_identity participant_name participant_metadata reusable state enabled",

@@ -9,14 +9,17 @@ from urllib.parse import unquote
 
 import pytest
 from google.protobuf.descriptor import Descriptor
+from google.protobuf.json_format import ParseDict
 from hypothesis import given
 from hypothesis import strategies as st
 from livekit.protocol import egress, room
 
 from palaver.doors.livekit.egress import EgressService
-from palaver.doors.livekit.egress_request import recording_request
+from palaver.doors.livekit.egress_info import egress_info
+from palaver.doors.livekit.egress_request import as_room_composite, recording_request
 from palaver.doors.livekit.request_fields import REQUEST_FIELDS, unsupported_fields
 from palaver.doors.livekit.twirp import TwirpError
+from palaver.protocol.mixes import Mix, Mp4Options
 
 UNIMPLEMENTED = {
     *("StartWebEgress", "StartParticipantEgress", "StartTrackCompositeEgress", "StartTrackEgress"),
@@ -153,7 +156,18 @@ def test_format_of_an_audio_egress_follows_the_file_type_then_the_suffix_then_th
         ({"file": {"filepath": "second.mp4"}}, "file_outputs"),
         ({"stream_outputs": [{}]}, "stream_outputs"),
         ({"segment_outputs": [{}]}, "segment_outputs"),
-        ({"image_outputs": [{}]}, "image_outputs"),
+        ({"image_outputs": [{}], "audio_only": True}, "audio_only and image_outputs"),
+        ({"image_outputs": [{}], "file_outputs": []}, "one file, also with image_outputs"),
+        ({"image_outputs": [{}, {"width": 100}]}, "same filename_prefix"),
+        ({"image_outputs": [{"filename_prefix": name} for name in "abcde"]}, "at most 4"),
+        ({"image_outputs": [{"s3": {"bucket": "other"}}]}, "same s3"),
+        ({"image_outputs": [{"gcp": {}}]}, "image_outputs.gcp"),
+        ({"image_outputs": [{"width": -1}]}, "width"),
+        ({"image_outputs": [{"height": 4000}]}, "height"),
+        ({"image_outputs": [{"image_codec": 9}]}, "image_codec"),
+        ({"image_outputs": [{"filename_suffix": 9}]}, "filename_suffix"),
+        ({"image_outputs": [{"filename_prefix": "../a"}]}, "filename_prefix"),
+        ({"image_outputs": [{"filename_prefix": "a" * 990}]}, "filename_prefix is too long"),
         ({"custom_base_url": "https://example.org"}, "custom_base_url"),
         ({"layout": "carousel-light"}, "carousel-light"),
         ({"audio_only": True, "video_only": True}, "video_only"),
@@ -167,3 +181,24 @@ def test_format_of_an_audio_egress_follows_the_file_type_then_the_suffix_then_th
 def test_unsupported_egress_field_is_refused_by_name(fields: dict[str, Any], named: str) -> None:
     with pytest.raises(TwirpError, match=named):
         body_of(**fields)
+
+
+def test_egress_info_repeats_the_request_without_its_credentials() -> None:
+    def request_with(**credentials: str) -> egress.RoomCompositeEgressRequest:
+        request = egress.StartEgressRequest(
+            room_name="r",
+            template={"layout": "single-speaker-dark"},
+            preset="H264_720P_30",
+            outputs=[{"file": {"file_type": "MP4", "filepath": "a.mp4"}}, {"images": {"filename_prefix": "b"}}],
+            storage={"s3": {"bucket": "calls", **credentials}},
+        )
+        return as_room_composite(request)
+
+    _, key, options = recording_request(request_with(access_key="a", secret="b", session_token="c"), "r", "RM_1", NOW)
+    mix = Mix("id", "r", 1, "speaker", Mp4Options(), "starting", 1, 1, key=key, has_store=True, egress=options)
+    info = ParseDict(egress_info(mix), egress.EgressInfo())
+    assert info.room_composite == request_with(
+        access_key="{access_key}", secret="{secret}", session_token="{session_token}"
+    )
+    assert (info.source_type, info.image_results[0].filename_prefix) == (egress.EGRESS_SOURCE_TYPE_WEB, "b")
+    assert [(output.interval_s, output.width, output.height) for output in options.images] == [(10, 1280, 720)]

@@ -110,7 +110,7 @@ class EgressService:
     async def _start(self, request: api.RoomCompositeEgressRequest, room: str, room_id: str) -> Mix | None:
         """Start a recording and return its mix, or None if the room is recorded already."""
         body, key, options = recording_request(request, room, room_id, datetime.now(UTC))
-        operation = "startEgress" if options.light else "startRecording"
+        operation = "startEgress" if options.has_effect else "startRecording"
         arguments = {"key": key, "egress": msgspec.json.encode(options).decode()}
         try:
             result = await self._call(operation, StartRecordingResult, room=room, body=body, door_arguments=arguments)

@@ -33,32 +33,64 @@ AUDIO_MIXING: Final[dict[Channels, str]] = {
 
 def egress_info(mix: Mix) -> dict[str, Any]:
     filepath = mix.object_key if mix.has_store else mix.file
+    prefixes = [{"filenamePrefix": output.key if mix.has_store else output.file} for output in mix.image_outputs]
+    request = _request(mix, filepath, prefixes)
+    needs_layout = mix.layout != "audio" or request.get("layout")  # LiveKit then records a web page
+    is_running = mix.parts and mix.state in ("recording", "mixing")
+    start = {"startedAt": _nanoseconds(mix.parts[0].started)} if is_running else {}
+    # As at LiveKit, an output without a result keeps an entry with its name, by which applications find their recording.
+    files = (mix.is_final and _finished_files(mix)) or [{"filename": filepath} | start]
+    images = (mix.is_final and _finished_images(mix)) or [prefix | start for prefix in prefixes]
     info = {
         "egressId": ID_PREFIX + mix.id,
         "roomId": room_sid(mix.epoch),
         "roomName": mix.room,
-        "sourceType": "EGRESS_SOURCE_TYPE_SDK",
+        "sourceType": "EGRESS_SOURCE_TYPE_WEB" if needs_layout else "EGRESS_SOURCE_TYPE_SDK",
         "status": STATES[mix.state][0],
         "startedAt": _nanoseconds(mix.started),
         "updatedAt": _nanoseconds(mix.updated),
         "endedAt": _nanoseconds(mix.ended),
-        "roomComposite": {
-            "roomName": mix.room,
-            "layout": ""
-            if mix.layout == "audio"
-            else mix.layout + ("-light" if mix.egress and mix.egress.light else ""),
-            "audioOnly": mix.layout == "audio",
-            "audioMixing": AUDIO_MIXING[mix.channels],
-            "videoOnly": not mix.mp4.audio,
-            "fileOutputs": [{"fileType": format_of(filepath).upper(), "filepath": filepath}],
-        },
+        "roomComposite": request,
+        "fileResults": files,
         "error": mix.error,
         "errorCode": ERROR_CODES.get(mix.state, 0),
         "details": _details(mix),
     }
-    if files := _finished_files(mix) if mix.is_final else [{"filename": filepath}]:
-        info |= {"fileResults": files, "file": files[0]}  # older applications read the deprecated `file`
-    return info
+    # Older applications read the deprecated `file`, which LiveKit sets if the file is the only output.
+    return info | ({"imageResults": images} if images else {"file": files[0]})
+
+
+def _request(mix: Mix, filepath: str, prefixes: list[dict[str, str]]) -> dict[str, Any]:
+    """Return the request of an egress with its expanded paths, or an equivalent request for any other recording."""
+    request: dict[str, Any] = {
+        "roomName": mix.room,
+        "layout": "" if mix.layout == "audio" or mix.egress else mix.layout,
+        "audioOnly": mix.layout == "audio",
+        "audioMixing": AUDIO_MIXING[mix.channels],
+        "videoOnly": not mix.mp4.audio,
+        **(mix.egress.request if mix.egress else {}),
+    }
+    (output,) = request.get("fileOutputs") or [request.get("file", {})]
+    request["fileOutputs"] = [output | {"fileType": format_of(filepath).upper(), "filepath": filepath}]
+    if "file" in request:
+        request["file"] = request["fileOutputs"][0]
+    if images := request.get("imageOutputs"):
+        request["imageOutputs"] = [fields | prefix for fields, prefix in zip(images, prefixes, strict=True)]
+    return request
+
+
+def _finished_images(mix: Mix) -> list[dict[str, Any]]:
+    return [
+        {
+            "filenamePrefix": series.prefix,
+            "imageCount": str(series.count),
+            "startedAt": _nanoseconds(part.first_media),
+            "endedAt": _nanoseconds(part.first_media + part.seconds),
+        }
+        for part in mix.parts
+        if part.state == "complete"
+        for series in part.images
+    ]
 
 
 def _finished_files(mix: Mix) -> list[dict[str, Any]]:

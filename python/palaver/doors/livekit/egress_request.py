@@ -16,17 +16,26 @@ from livekit.protocol import models
 
 from palaver.doors.livekit.egress_info import AUDIO_MIXING
 from palaver.doors.livekit.twirp import TwirpError
-from palaver.protocol.mixes import EgressOptions, Format, Layout, Mp4Options, encoding_problem, file_problem, format_of
+from palaver.protocol.mixes import (
+    LONGEST_IMAGE_ENDING,
+    MAX_PIXELS,
+    EgressOptions,
+    Format,
+    ImageOutput,
+    ImageSuffix,
+    Layout,
+    Mp4Options,
+    encoding_problem,
+    file_problem,
+    format_of,
+)
 from palaver.protocol.object_store import S3Store, key_problem
 
 LAYOUTS: Final[dict[str, Layout]] = {
     "": "grid",
-    "grid": "grid",
-    "grid-dark": "grid",
-    "grid-light": "grid",
-    "speaker": "speaker",
-    "speaker-dark": "speaker",
-    "speaker-light": "speaker",
+    **dict.fromkeys(("grid", "grid-dark", "grid-light"), "grid"),
+    **dict.fromkeys(("speaker", "speaker-dark", "speaker-light"), "speaker"),
+    **dict.fromkeys(("single-speaker", "single-speaker-dark", "single-speaker-light"), "speaker"),
 }
 """Layout of a mix by LiveKit's name."""
 FILE_TYPES: Final[dict[int, Format]] = {api.MP4: "mp4", api.OGG: "ogg", api.MP3: "mp3"}
@@ -66,6 +75,18 @@ FIELDS: Final = {"channels": "audio_mixing"} | {
     f"mp4.{name}": f"advanced.{field}" for field, name in ADVANCED_OPTIONS.items()
 }
 """Field of LiveKit's request for each option of `startRecording`, for error messages."""
+IMAGE_SUFFIXES: Final[dict[int, ImageSuffix]] = {
+    api.IMAGE_SUFFIX_INDEX: "index",
+    api.IMAGE_SUFFIX_TIMESTAMP: "timestamp",
+    api.IMAGE_SUFFIX_NONE_OVERWRITE: "none",
+}
+DEFAULT_IMAGE_SECONDS: Final = 10
+"""Interval of images without `capture_interval`, in seconds, as in LiveKit's egress service."""
+MAX_IMAGE_OUTPUTS: Final = 4
+"""Maximum number of image outputs of an egress, each of which can give thousands of files."""
+REDACTED: Final = {"accessKey": "{access_key}", "secret": "{secret}", "sessionToken": "{session_token}"}
+"""LiveKit's replacement for each credential of a store in `EgressInfo`."""
+PUBLIC_STORE_FIELDS: Final = ("bucket", "endpoint", "region", "forcePathStyle")
 
 
 class RecordingRequest(NamedTuple):
@@ -82,6 +103,16 @@ def as_room_composite(request: api.StartEgressRequest) -> api.RoomCompositeEgres
     if not request.HasField("template"):
         _refuse("template is required: only a whole room can be recorded")
     source = request.template
+    files, images = [], []
+    for output in request.outputs:
+        store = (output if output.HasField("storage") else request).storage.s3
+        if output.HasField("images"):
+            images.append(api.ImageOutput(s3=store))
+            images[-1].MergeFrom(output.images)
+        else:
+            files.append(
+                api.EncodedFileOutput(file_type=output.file.file_type, filepath=output.file.filepath, s3=store)
+            )
     return api.RoomCompositeEgressRequest(
         room_name=request.room_name,
         layout=source.layout,
@@ -89,14 +120,8 @@ def as_room_composite(request: api.StartEgressRequest) -> api.RoomCompositeEgres
         video_only=source.video_only,
         preset=request.preset if request.HasField("preset") else None,
         advanced=request.advanced if request.HasField("advanced") else None,
-        file_outputs=[
-            api.EncodedFileOutput(
-                file_type=output.file.file_type,
-                filepath=output.file.filepath,
-                s3=(output if output.HasField("storage") else request).storage.s3,
-            )
-            for output in request.outputs
-        ],
+        file_outputs=files,
+        image_outputs=images,
     )
 
 
@@ -105,7 +130,7 @@ def recording_request(
 ) -> RecordingRequest:
     """Return the arguments of `startRecording` for a room. Raise TwirpError `invalid_argument` for what a node cannot do."""
     if request.layout not in LAYOUTS:
-        _refuse(f"the layout {request.layout[:40]!r} is not supported, only grid and speaker")
+        _refuse(f"the layout {request.layout[:40]!r} is not supported, only grid, speaker and single-speaker")
     if request.audio_only and request.video_only:
         _refuse("audio_only and video_only exclude each other")
     if request.audio_mixing not in CHANNELS:
@@ -132,7 +157,59 @@ def recording_request(
     body: dict[str, Any] = {"mix": layout, "mp4": mp4, "channels": channels, **_store(request)}
     if not file:  # otherwise the suffix of the file selects the format
         body["format"] = format
-    return RecordingRequest(body, key, EgressOptions(light=request.layout.endswith("-light")))
+    images = [_image_output(images, options, room, room_id, now) for images in request.image_outputs]
+    _check_image_outputs(request, images)
+    egress = EgressOptions(
+        light=request.layout.endswith("-light"),
+        single_tile=request.layout.startswith("single-"),
+        images=images,
+        request=_redacted(request),
+    )
+    return RecordingRequest(body, key, egress)
+
+
+def _image_output(output: api.ImageOutput, video: Mp4Options, room: str, room_id: str, now: datetime) -> ImageOutput:
+    if output.image_codec not in (models.IC_DEFAULT, models.IC_JPEG):
+        _refuse("image_outputs.image_codec must be JPEG")
+    if output.filename_suffix not in IMAGE_SUFFIXES:
+        _refuse(f"the image_outputs.filename_suffix {output.filename_suffix} is not supported")
+    if not (0 <= output.width <= MAX_PIXELS and 0 <= output.height <= MAX_PIXELS):
+        _refuse(f"width and height of image_outputs must be between 0 and {MAX_PIXELS}")
+    template = _clean_path(output.filename_prefix, "filename_prefix")
+    key = _expand(template, _name_in_key(room), room_id, now)
+    if too_long := key_problem(key + LONGEST_IMAGE_ENDING):
+        _refuse(f"filename_prefix is too long: {too_long}")
+    return ImageOutput(
+        key=key,
+        file=_expand(template, _name_in_file(room), room_id, now),
+        suffix=IMAGE_SUFFIXES[output.filename_suffix],
+        interval_s=output.capture_interval or DEFAULT_IMAGE_SECONDS,
+        width=output.width or video.width,
+        height=output.height or video.height,
+    )
+
+
+def _check_image_outputs(request: api.RoomCompositeEgressRequest, images: list[ImageOutput]) -> None:
+    if images and request.audio_only:
+        _refuse("audio_only and image_outputs exclude each other")
+    if len(images) > MAX_IMAGE_OUTPUTS:
+        _refuse(f"an egress can have at most {MAX_IMAGE_OUTPUTS} image_outputs")
+    if len({(output.key, output.suffix) for output in images}) < len(images):
+        _refuse("image_outputs with the same filename_prefix would overwrite each other")
+    if any(output.s3 != _output_of(request).s3 for output in request.image_outputs):
+        _refuse("image_outputs must have the same s3 as the file, because a recording has one store")
+
+
+def _redacted(request: api.RoomCompositeEgressRequest) -> dict[str, Any]:
+    """Return a request in Protobuf's JSON, without credentials, and without paths and headers, which can be long."""
+    fields = json_format.MessageToDict(request)
+    for output in (fields.get("file", {}), *fields.get("fileOutputs", ()), *fields.get("imageOutputs", ())):
+        output.pop("filepath", None)
+        output.pop("filenamePrefix", None)
+        if store := output.pop("s3", None):
+            names = (name for name in (*PUBLIC_STORE_FIELDS, *REDACTED) if name in store)
+            output["s3"] = {name: REDACTED.get(name, store[name]) for name in names}
+    return fields
 
 
 def _store(request: api.RoomCompositeEgressRequest) -> dict[str, Any]:
@@ -153,7 +230,9 @@ def _output_of(request: api.RoomCompositeEgressRequest) -> api.EncodedFileOutput
     if request.HasField("file") and request.file not in outputs:
         outputs.append(request.file)
     if len(outputs) != 1:
-        _refuse("file_outputs must have exactly one file")
+        _refuse(
+            "file_outputs must have exactly one file" + (", also with image_outputs" if request.image_outputs else "")
+        )
     (output,) = outputs
     return output
 
@@ -177,17 +256,23 @@ def _format(request: api.RoomCompositeEgressRequest, output: api.EncodedFileOutp
 
 
 def _clean_template(filepath: str, format: Format) -> str:
-    """Return `filepath` as a relative path without empty and `.` segments, with a file name and the suffix of the format."""
-    segments = [segment for segment in filepath.split("/") if segment not in ("", ".")]
-    if ".." in re.split(r"[/\\]", filepath):
-        _refuse("filepath must not contain the segment ..")
-    if CONTROL_CHARACTER.search(filepath):
-        _refuse("filepath must not contain control characters")
-    if not segments or filepath.endswith("/"):
-        segments.append(DEFAULT_NAME)
-    if segments[-1].endswith(".webm"):
+    """Return `filepath` as a clean path with the suffix of the format."""
+    path = _clean_path(filepath, "filepath")
+    if path.endswith(".webm"):
         _refuse("filepath must name an MP4, OGG or MP3 file; WebM is not supported")
-    return f"{SUFFIX.sub('', '/'.join(segments))}.{format}"
+    return f"{SUFFIX.sub('', path)}.{format}"
+
+
+def _clean_path(path: str, field: str) -> str:
+    """Return the value of a field as a relative path without empty and `.` segments, and with a file name."""
+    segments = [segment for segment in path.split("/") if segment not in ("", ".")]
+    if ".." in re.split(r"[/\\]", path):
+        _refuse(f"{field} must not contain the segment ..")
+    if CONTROL_CHARACTER.search(path):
+        _refuse(f"{field} must not contain control characters")
+    if not segments or path.endswith("/"):
+        segments.append(DEFAULT_NAME)
+    return "/".join(segments)
 
 
 def _expand(template: str, room_name: str, room_id: str, now: datetime) -> str:

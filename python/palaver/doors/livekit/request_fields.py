@@ -51,10 +51,15 @@ REQUEST_FIELDS: Final = {
     # Egress; egress_request.py refuses the values that a node cannot honour
     "RoomEgress": Fields("room", refused="participant tracks"),
     "RoomCompositeEgressRequest": Fields(
-        "room_name layout audio_only audio_mixing video_only file file_outputs preset advanced",
-        refused="custom_base_url stream stream_outputs segments segment_outputs image_outputs webhooks",
+        "room_name layout audio_only audio_mixing video_only file file_outputs image_outputs preset advanced",
+        refused="custom_base_url stream stream_outputs segments segment_outputs webhooks",
     ),
     "EncodedFileOutput": Fields("file_type filepath s3", refused="gcp azure aliOSS", without_effect="disable_manifest"),
+    "ImageOutput": Fields(
+        "capture_interval width height filename_prefix filename_suffix image_codec s3",
+        refused="gcp azure aliOSS",
+        without_effect="disable_manifest",
+    ),
     "EncodingOptions": Fields(
         "width height depth framerate audio_codec audio_bitrate audio_frequency video_codec video_bitrate "
         "key_frame_interval",
@@ -62,7 +67,7 @@ REQUEST_FIELDS: Final = {
     ),
     "StartEgressRequest": Fields("room_name template preset advanced outputs storage", refused="web media webhooks"),
     "TemplateSource": Fields("layout audio_only video_only", refused="custom_base_url"),
-    "Output": Fields("file storage", refused="stream segments images"),
+    "Output": Fields("file images storage", refused="stream segments"),
     "StorageConfig": Fields("s3", refused="gcp azure aliOSS"),
     "S3Upload": Fields(
         "access_key secret session_token region endpoint bucket force_path_style metadata tagging content_disposition",

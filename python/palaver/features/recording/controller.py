@@ -14,6 +14,7 @@ from palaver.protocol.methods.room_admin import (
     KickUser,
 )
 from palaver.protocol.mixes import (
+    LONGEST_IMAGE_ENDING,
     Channels,
     EgressOptions,
     Format,
@@ -25,7 +26,7 @@ from palaver.protocol.mixes import (
     file_problem,
     format_of,
 )
-from palaver.protocol.object_store import S3Store, key_problem, store_problem
+from palaver.protocol.object_store import PART_SUFFIX_BYTES, S3Store, key_problem, store_problem
 from palaver.records.write_queue import Deferred
 from palaver.rooms.room import Room
 from palaver.rooms.rule_values import RECORDING
@@ -104,6 +105,8 @@ class RecordingController:
         status.key, status.has_store, status.egress = key, has_store, egress
         if has_store:
             _check_object_keys(status, store, self.settings.recording.s3_prefix)
+        else:
+            _check_image_files(status)
         if reason := self.check_capacity():
             raise ProtocolError("unavailable", f"{reason}: try again later", after_ms=RECORDING_RETRY_MS)
         room.part(RecordingState).request(id, status, store)
@@ -134,10 +137,18 @@ def _check_mix_options(format: Format, layout: LayoutOrNone, mp4: Mp4Options, ch
         raise ProtocolError("invalid_params", f"the file {problem}", path="$.mp4.file")
 
 
+def _check_image_files(mix: Mix) -> None:
+    """Raise ProtocolError invalid_params if the images of a recording cannot have their names on the disk."""
+    for output in mix.image_outputs:
+        if problem := file_problem(f"{output.file}{'x' * PART_SUFFIX_BYTES}{LONGEST_IMAGE_ENDING}.mp4"):
+            raise ProtocolError("invalid_params", f"without a store, filename_prefix with its suffixes {problem}")
+
+
 def _check_object_keys(mix: Mix, requested: S3Store | None, configured_prefix: str) -> None:
     """Raise ProtocolError invalid_params if a key of a recording's files would be too long for its store."""
     prefix = "" if requested else configured_prefix
     longest_participant_key = f"{mix.id}/{'x' * 255}"  # file systems allow names of 255 bytes
-    for key in (mix.object_key, longest_participant_key):
+    image_keys = (output.key + LONGEST_IMAGE_ENDING for output in mix.image_outputs)
+    for key in (mix.object_key, longest_participant_key, *image_keys):
         if problem := key_problem(prefix + key):
             raise ProtocolError("invalid_params", f"with recording.s3_prefix, {problem}" if prefix else problem)

@@ -65,6 +65,9 @@ class Canvas:
         if label := tile.label:
             self._copy(label, Box(area.x, area.y + area.height - label.height, label.width, label.height))
 
+    def count_videos(self) -> int:
+        return sum(tile.frame is not None for tile in self._tiles.values())
+
     def to_frame(self) -> VideoFrame:
         frame = VideoFrame(self._box.width, self._box.height, "yuv420p")
         for plane, pixels in zip(frame.planes, self._planes, strict=True):

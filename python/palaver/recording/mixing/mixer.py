@@ -26,11 +26,12 @@ from msgspec import Struct
 from palaver.client.recording import RecordingError
 from palaver.net.cpu_usage import CpuQuotas
 from palaver.protocol.mixes import RESERVED_BYTES, Channels, EgressOptions, Format, Layout, Mp4Options, format_of
-from palaver.recording import part_folder
+from palaver.recording import part_folder, part_images
 from palaver.recording.mixing.audio_decoder import RATE
 from palaver.recording.mixing.audio_mixer import AudioMixer, Side, level
 from palaver.recording.mixing.canvas import Canvas
 from palaver.recording.mixing.cpu_pacer import CpuPacer
+from palaver.recording.mixing.image_writer import ImageWriter
 from palaver.recording.mixing.labels import render_label
 from palaver.recording.mixing.layout import Box, SpeakerSelector, arrange
 from palaver.recording.mixing.stream_reader import StreamReader
@@ -56,7 +57,7 @@ class NothingRecorded(RecordingError):
     """Error raised for a recording without media."""
 
 
-class MixResult(Struct, frozen=True, rename="camel"):
+class MixResult(Struct, frozen=True, rename="camel", omit_defaults=True):
     path: str
     bytes: int
     first_media: float
@@ -64,6 +65,8 @@ class MixResult(Struct, frozen=True, rename="camel"):
     seconds: float
     missing: list[str]
     """Messages about media that the file lacks."""
+    images: list[int] = []
+    """Number of images of each image output."""
 
 
 def mix_recording(
@@ -101,6 +104,7 @@ def mix_recording(
             abandoned.unlink(missing_ok=True)
         if for_node:
             part_folder.discard_unstored_mix(folder)
+            part_images.delete_originals(folder)
         format = format_of(target.name)
         muxer_options = {"movflags": "+faststart"} if format == "mp4" else {}
         with av.open(str(partial), "w", format=format, container_options=muxer_options) as output:
@@ -112,7 +116,7 @@ def mix_recording(
                 options=options,
                 channels=channels,
                 labels=labels,
-                is_light=egress is not None and egress.light,
+                egress=egress or EgressOptions(),
                 pacer=pacer,
                 report_missing=missing.setdefault,
             )
@@ -129,7 +133,8 @@ def mix_recording(
             path.unlink()
             raise
         first_media = index.started.timestamp() + mixer.start
-        return MixResult(str(path.absolute()), path.stat().st_size, first_media, mixer.seconds, [*missing])
+        images = [writer.count for writer in mixer.image_writers]
+        return MixResult(str(path.absolute()), path.stat().st_size, first_media, mixer.seconds, [*missing], images)
     except (FFmpegError, OSError) as error:
         raise RecordingError(f"{target} cannot be written: {error.strerror or error}") from error
     finally:
@@ -150,7 +155,7 @@ class _Mixer:
         options: Mp4Options,
         channels: Channels,
         labels: bool,
-        is_light: bool,
+        egress: EgressOptions,
         pacer: CpuPacer,
         report_missing: Callable[[str], Any],
     ) -> None:
@@ -170,11 +175,15 @@ class _Mixer:
             report_missing("the left channel is silent, because the recording names no agent")
         self._streams: list[LiveStream] = []
         self._tiles: dict[LiveStream, Box] = {}
+        self._has_single_tile = egress.single_tile
         self._speakers = SpeakerSelector()
         self._arranged_for = self._speakers.speaker, self._speakers.recent
         """Speakers for whom `_tiles` was computed."""
         render = functools.partial(render_label, report_missing=report_missing)
-        self._canvas = Canvas(options.width, options.height, render if labels else None, is_light=is_light)
+        self._canvas = Canvas(options.width, options.height, render if labels else None, is_light=egress.light)
+        self.image_writers = [
+            ImageWriter(folder, position, images, report_missing) for position, images in enumerate(egress.images)
+        ]
         self._audio_mixer = AudioMixer()
         self._frames = 0
         self._video = None if layout == "audio" else _add_video(output, options, pacer.threads)
@@ -224,6 +233,8 @@ class _Mixer:
             self._pacer.pace()
         frame = self._canvas.to_frame()
         frame.pts, frame.time_base = self._frames, Fraction(1, self._options.fps)
+        for writer in self.image_writers:
+            writer.add(frame, self._frames / self._options.fps, self._canvas.count_videos())
         self._frames += 1
         self._output.mux(video.encode(frame))
         self._pacer.pace()
@@ -242,6 +253,9 @@ class _Mixer:
         self._arranged_for = speakers
         speaker = self._speakers.speaker if self._layout == "speaker" else None
         self._tiles = arrange(self._streams, speaker, self._options.width, self._options.height, self._speakers.recent)
+        if self._has_single_tile and self._tiles:
+            largest = max(self._tiles, key=lambda stream: self._tiles[stream].width)
+            self._tiles = {largest: Box(0, 0, self._options.width, self._options.height)}
         self._canvas.set_layout(self._tiles)
 
 
