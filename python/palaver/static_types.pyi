@@ -193,6 +193,7 @@ class _Webhooks(TypedDict, total=False):
     deadline_seconds: float | str
     format: str
     refused: str
+    egress_allowed_urls: Sequence[str]
 
 class _Cluster(TypedDict, total=False):
     enabled: bool | str
@@ -415,6 +416,7 @@ _Settings = TypedDict(
         "webhooks.deadline_seconds": float | str,
         "webhooks.format": str,
         "webhooks.refused": str,
+        "webhooks.egress_allowed_urls": Sequence[str],
         "cluster.enabled": bool | str,
         "cluster.name": str | PathLike[str],
         "cluster.host": str | PathLike[str],
@@ -602,6 +604,7 @@ _SettingName: TypeAlias = Literal[
     "webhooks.deadline_seconds",
     "webhooks.format",
     "webhooks.refused",
+    "webhooks.egress_allowed_urls",
     "cluster.enabled",
     "cluster.name",
     "cluster.host",

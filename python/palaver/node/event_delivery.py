@@ -8,10 +8,12 @@ from pathlib import Path
 from palaver.admin import EventsApi
 from palaver.node.cluster_rooms import RoomRouterDriver
 from palaver.node.state_lock import can_lock
+from palaver.protocol.egress_webhooks import signing_secret
 from palaver.rooms.observer import RoomIncarnation
 from palaver.settings import LiveSettings, Settings, Worker
 from palaver.webhooks import WebhookService
 from palaver.webhooks.callbacks import ApplicationCallbacks
+from palaver.webhooks.egress_delivery import EgressFormat
 from palaver.webhooks.journal import has_pending
 from palaver.webhooks.webhooks import JOURNAL_FILE
 
@@ -32,11 +34,12 @@ def create_webhooks(
         """Return the current signing key. If a reload has removed it, return the one from the start."""
         return live.auth.keys.get(settings.webhooks.key, initial_secret)
 
-    convert = None
-    if settings.webhooks.format == "livekit":
+    convert = egress_format = None
+    if settings.webhooks.format == "livekit" or settings.webhooks.egress_allowed_urls:
         from palaver.doors.livekit.webhooks import livekit_events  # loads Protobuf
 
-        convert = livekit_events
+        convert = livekit_events if settings.webhooks.format == "livekit" else None
+        egress_format = EgressFormat(livekit_events, lambda id: signing_secret(live.auth, id))
     return WebhookService(
         settings=settings.webhooks,
         state_dir=settings.node.state_dir,
@@ -47,11 +50,13 @@ def create_webhooks(
         convert=convert,
         is_replicated=settings.cluster.enabled,
         callback=None if application is None else application.on_event,
+        egress_format=egress_format,
     )
 
 
 def has_event_readers(settings: Settings, application: ApplicationCallbacks | None) -> bool:
-    return application is not None or bool(settings.webhooks.urls or settings.events.nats or settings.http.admin_token)
+    urls = settings.webhooks.urls or settings.webhooks.egress_allowed_urls
+    return application is not None or bool(urls or settings.events.nats or settings.http.admin_token)
 
 
 async def start_event_delivery(webhooks: WebhookService, events: EventsApi, rooms: RoomRouterDriver | None) -> None:

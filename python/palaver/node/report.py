@@ -106,6 +106,7 @@ def public_settings(settings: Settings) -> dict[str, dict[str, Any]]:
     for setting in all_settings():
         if setting.secret:
             del public[setting.group][setting.name]
+    public["webhooks"]["egress_allowed_urls"] = [*map(redacted_url, settings.webhooks.egress_allowed_urls)]
     public["webhooks"]["urls"] = [redacted_url(url) for url in settings.webhooks.urls]
     public["auth"]["ask"] = redacted_url(settings.auth.ask)
     public["auth"]["jwks"] = [redacted_source(source) for source in settings.auth.jwks]

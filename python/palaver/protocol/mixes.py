@@ -94,12 +94,21 @@ class ImageSeries(Result):
     prefix: Annotated[str, Meta(description="Prefix of the keys in a store, or of the absolute paths.")] = ""
 
 
+class EgressWebhook(Result):
+    """Receiver of the events of one egress, in LiveKit's format."""
+
+    url: str
+    signing_key: Annotated[str, Meta(description="Id of a secret in `auth.keys`. Default: `webhooks.key`.")] = ""
+    skipped_states: list[MixState] = []
+
+
 class EgressOptions(Result):
     """Options of a recording that only LiveKit's Egress service sets."""
 
     light: Annotated[bool, Meta(description="Whether the background is white.")] = False
     single_tile: Annotated[bool, Meta(description="Whether the largest tile fills the frame.")] = False
     images: list[ImageOutput] = []
+    webhooks: list[EgressWebhook] = []
     request: Annotated[dict[str, Any], Meta(description="LiveKit's request, without paths and credentials.")] = {}
 
     @property
@@ -195,6 +204,10 @@ class Mix(Result):
     @property
     def image_outputs(self) -> list[ImageOutput]:
         return [] if self.egress is None else self.egress.images
+
+    @property
+    def webhooks(self) -> list[EgressWebhook]:
+        return [] if self.egress is None else self.egress.webhooks
 
     @property
     def needs_video(self) -> bool:

@@ -40,7 +40,7 @@ from palaver.protocol.webhooks import EventName
 from palaver.recording import part_folder, retention
 from palaver.recording.lifecycle import PartLife, Step, StepFailed, why_no_retry
 from palaver.recording.part_processor import PartProcessor, cause_of
-from palaver.recording.recording_result import final_status, reopened_status
+from palaver.recording.recording_result import final_status, reopened_status, with_egress_of
 from palaver.recording.upload_scheduler import STORE_FAILS, UPLOAD_WAITS, why_no_upload
 from palaver.rooms.observer import RoomChangeEvent
 from palaver.rooms.room import Room
@@ -352,6 +352,7 @@ class MixManager:
         if recording is None:
             recording = self._recordings[mix.id] = _Recording(mix, self.folder_of(mix.id))
         if recording.room is not room or recording.mix is not mix:
+            mix.egress = mix.egress or recording.mix.egress  # the room may return from a node of release 0.7
             recording.mix, recording.room = mix, room
             if not (mix.parts or recording.acceptance) and self._settings.recording.folder:
                 recording.acceptance = asyncio.create_task(self._accept(recording), name=f"status of {mix.id}")
@@ -537,8 +538,8 @@ class MixManager:
             answers = await self._exchange(recording)
             # A node with an outdated final status has missed the retry, and neither works nor announces.
             reports = [report for report in answers if not report.mix.is_final or report.mix.retries >= mix.retries]
-            if final := next((report.mix for report in reports if report.mix.is_final), None):
-                return final
+            if finals := [report.mix for report in reports if report.mix.is_final]:
+                return min(finals, key=lambda final: final.egress is None)  # see `_conclude`
             present = {recording.part, *(report.part for report in reports)} - {""}
             idle = {report.part for report in answers} - {part.id for part in mix.parts if part.state == "pending"}
             absent = [part.node for part in mix.parts if part.id not in present | idle]
@@ -562,6 +563,10 @@ class MixManager:
         """Announce the final status, or adopt that of another node. Add this node's part to a status that lists it as lost."""
         if final is None:
             return self._announce_result(recording.mix)
+        if final.egress is None and recording.mix.egress is not None:
+            final = with_egress_of(final, recording.mix)
+            if final.webhooks:  # release 0.7 has announced the result to the receivers of its settings only
+                self._observe("mix_updated", final)
         own = self._own_part(recording)
         is_listed = own in final.parts or any(part.id == own.id and part.objects for part in final.parts)
         if is_listed or own.state == "pending":

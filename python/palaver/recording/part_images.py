@@ -28,7 +28,7 @@ def named_images(folder: Path, mix: Mix, part: RecordingPart) -> Iterator[tuple[
     """Yield each image's file and its key or path, which is formed as in LiveKit's egress service."""
     for position, (output, series) in enumerate(zip(mix.image_outputs, part.images, strict=False)):
         for index in range(1 if output.suffix == "none" else series.count):
-            time = datetime.fromtimestamp(part.first_media + index * output.interval_s, UTC)
+            time = datetime.fromtimestamp(round(part.first_media * 1000) / 1000 + index * output.interval_s, UTC)
             suffixes = {"index": f"_{index:05}", "timestamp": f"_{time:%Y%m%d%H%M%S%f}"[:-3], "none": ""}
             yield image_file(folder, position, index), series.prefix + suffixes[output.suffix] + IMAGE_SUFFIX
 

@@ -116,8 +116,8 @@ class PartProcessor:
         options = msgspec.json.encode(replace(mix.mp4, file="")).decode()
         arguments = ["mix", str(folder), "--json", "--layout", mix.layout, "--to", str(target), "--mp4", options]
         arguments += ["--channels", mix.channels, "--labels" if mix.labels else "--no-labels", "--for-node"]
-        if mix.egress is not None:  # without the request, because all users can read a command line
-            arguments += ["--egress", msgspec.json.encode(replace(mix.egress, request={})).decode()]
+        if mix.egress is not None:  # without URLs, because all users can read a command line
+            arguments += ["--egress", msgspec.json.encode(replace(mix.egress, webhooks=[], request={})).decode()]
         report: dict[str, Any] = {"event": ""}
         last_text = ""
         async with _process("palaver", *arguments, stderr=STDOUT) as process:

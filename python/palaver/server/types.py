@@ -223,6 +223,14 @@ class RecordedObject(TypedDict):
     bytes: int
 
 
+class ImageSeries(TypedDict):
+    """Images of one output in one part of a recording."""
+
+    count: int
+    prefix: NotRequired[str]
+    """Prefix of the keys in a store, or of the absolute paths."""
+
+
 class RecordingPart(TypedDict):
     """Share of a recording that is on one disk. Times are seconds since the Unix epoch."""
 
@@ -247,6 +255,30 @@ class RecordingPart(TypedDict):
     """Periods that the part covers."""
     objects: NotRequired[list[RecordedObject]]
     """Uploaded files, beginning with the mixed one."""
+    images: NotRequired[list[ImageSeries]]
+    """Images of an egress, which `objects` omits."""
+
+
+class ImageOutput(TypedDict):
+    """Request for JPEG images of a mix at a fixed interval."""
+
+    key: str
+    """Prefix of the keys in a store, without `recording.s3_prefix`."""
+    file: str
+    """Prefix of the paths below `recording.folder`, if there is no store."""
+    suffix: Literal["index", "none", "timestamp"]
+    intervalS: int
+    width: int
+    height: int
+
+
+class EgressWebhook(TypedDict):
+    """Receiver of the events of one egress, in LiveKit's format."""
+
+    url: str
+    signingKey: NotRequired[str]
+    """Id of a secret in `auth.keys`. Default: `webhooks.key`."""
+    skippedStates: NotRequired[list[Literal["aborted", "complete", "failed", "mixing", "recording", "starting"]]]
 
 
 class EgressOptions(TypedDict):
@@ -254,6 +286,12 @@ class EgressOptions(TypedDict):
 
     light: NotRequired[bool]
     """Whether the background is white."""
+    singleTile: NotRequired[bool]
+    """Whether the largest tile fills the frame."""
+    images: NotRequired[list[ImageOutput]]
+    webhooks: NotRequired[list[EgressWebhook]]
+    request: NotRequired[dict[str, Any]]
+    """LiveKit's request, without paths and credentials."""
 
 
 class Mix(TypedDict):

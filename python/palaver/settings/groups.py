@@ -561,6 +561,10 @@ class WebhookSettings(Struct, frozen=True, forbid_unknown_fields=True):
         "Effect of a webhook that a receiver keeps refusing. wait: its room's later events wait. skip: it is discarded once the "
         "receiver accepts a later one. auto: skip in LiveKit's format, otherwise wait.",
     ] = "auto"
+    egress_allowed_urls: Annotated[
+        Texts,
+        "URLs to which a LiveKit egress may send its own webhooks. Each also allows the paths below it, and any query.",
+    ] = ()
 
 
 def receiver_names(urls: Iterable[str]) -> dict[str, str]:

@@ -165,6 +165,11 @@ _LIST_RULES: tuple[tuple[str, Callable[[str], object], str], ...] = (
     ),
     ("media.addresses", is_address, "IP addresses"),
     ("media.advertise", is_address, "IP addresses"),
+    (
+        "webhooks.egress_allowed_urls",
+        re.compile(r"https?://[\w.:\[\]-]+(/[^?#\x00-\x20]*)?", re.ASCII).fullmatch,
+        "http:// or https:// URLs without credentials, wildcards and query",
+    ),
     ("webhooks.urls", _HTTP_URL.fullmatch, "http:// or https:// URLs"),
 )
 

@@ -65,6 +65,8 @@ class JournalRecord(Struct, frozen=True):
     """Encoded event. Empty for a record that only marks a room's move between nodes and is not sent to receivers."""
     is_last: bool = False
     """Whether this is the room incarnation's last record at this node, because the room has closed or moved away."""
+    egress_queues: tuple[str, ...] = ()
+    """Queues that get this event in addition to those that get all events."""
 
 
 class EventEncoder:

@@ -12,12 +12,14 @@ from typing import Final
 
 from palaver.net.http_client import HttpClient
 from palaver.net.outgoing import RequestFailed
-from palaver.server.signature import signature_headers
+from palaver.server.signature import sign, signature_headers
 from palaver.settings import WebhookSettings
+from palaver.text.shared_secrets import secret_variants
 from palaver.webhooks.delivery import MAX_CONCURRENT_REQUESTS, EventRefused, EventSender, MarkDone, ReadEvent
 
 EventConverter = Callable[[bytes], Sequence[bytes]]
 """Function that converts an encoded event to the webhooks that a receiver expects for it: none, one or several."""
+Signer = Callable[[bytes], Sequence[str]]
 CONTENT_TYPE: Final = "application/webhook+json"
 SIGNATURE_REJECTED: Final = frozenset({400, 401, 403})
 """Status codes with which receivers reject a signature that they cannot verify."""
@@ -52,7 +54,7 @@ class HttpEventSender(EventSender):
         settings: WebhookSettings,
         read_event: ReadEvent,
         settle: MarkDone,
-        sign: Callable[[bytes], Sequence[str]],
+        sign: Signer,
         convert: EventConverter | None = None,
     ) -> None:
         """Create the delivery of webhooks to `url`. `name` identifies the receiver in logs and metrics.
@@ -78,12 +80,15 @@ class HttpEventSender(EventSender):
             await self._client.close()
 
     async def _send(self, body: bytes) -> str | None:
+        return await self._send_to(self._url, self._sign, body)
+
+    async def _send_to(self, url: str, signer: Signer, body: bytes) -> str | None:
         webhooks = [body] if self._convert is None else self._convert(body)
         if len(webhooks) > 1:
             webhooks = [webhook for webhook in webhooks if hash(webhook) not in self._accepted_parts]
         accepted, refusal = [], None
         for webhook in webhooks:
-            status, failure = await self._send_signed(webhook)
+            status, failure = await self._send_signed(url, webhook, signer(webhook))
             if not failure:
                 accepted.append(webhook)
             elif self._skips_refused and status in REFUSAL_ATTEMPTS:
@@ -95,29 +100,32 @@ class HttpEventSender(EventSender):
             raise refusal
         return "" if webhooks else None
 
-    async def _send_signed(self, body: bytes) -> tuple[int, str]:
-        signatures = self._sign(body)
+    async def _send_signed(self, url: str, body: bytes, signatures: Sequence[str]) -> tuple[int, str]:
         status, failure = 0, ""
         for attempt in range(len(signatures)):
             variant = ((self._accepted_variant or 0) + attempt) % len(signatures)
-            status, failure = await self._post(body, signatures[variant])
+            status, failure = await self._post(url, body, signatures[variant])
             if not failure:
                 self._accepted_variant = variant
             if status not in SIGNATURE_REJECTED and (status != INTERNAL_ERROR or self._accepted_variant is not None):
                 break
         return status, failure
 
-    async def _post(self, body: bytes, signature: str) -> tuple[int, str]:
+    async def _post(self, url: str, body: bytes, signature: str) -> tuple[int, str]:
         """Return the status (0: no reply) and the reason of a failure, which is empty after a success."""
         headers = signature_headers(signature) | {"Content-Type": CONTENT_TYPE}
         try:
-            response = await self._client.request(self._url, headers, body, seconds=self._timeout)
+            response = await self._client.request(url, headers, body, seconds=self._timeout)
         except RequestFailed as error:
             return 0, str(error)
         retry_after = response.headers.get("Retry-After", "")
         if response.status in BUSY and (delay := parse_retry_after(retry_after, time.time())):
             self._pause_until(max(self._paused_until, time.monotonic() + delay))
         return response.status, "" if 200 <= response.status < 300 else response.status_text
+
+
+def sign_with_variants(key: str, secret: str, body: bytes) -> list[str]:
+    return [sign(body, key, variant, time.time()) for variant in secret_variants(secret)]
 
 
 def queue_name(url: str) -> str:

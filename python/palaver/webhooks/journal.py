@@ -72,9 +72,13 @@ def _row_of(incarnation: RoomIncarnation) -> tuple[str, str, int, int]:
 class Journal:
     """Journal with a single writer, in a file with mode 0600 or, without a path, in memory. Keeps the newest `keep` events."""
 
-    def __init__(self, path: Path | None, urls: Sequence[str], keep: int) -> None:
-        """Open or create the journal, with a queue for each receiver in `urls`. Raises StartError if the file cannot be used."""
+    def __init__(self, path: Path | None, urls: Sequence[str], keep: int, egress_queues: Sequence[str] = ()) -> None:
+        """Open or create the journal, with a queue for each receiver in `urls`. Raises StartError if the file cannot be used.
+
+        The `egress_queues` get only the records that name them.
+        """
         self._urls = tuple(dict.fromkeys(urls))
+        self._queues = (*self._urls, *egress_queues)
         self._keep = keep
         try:
             self._database = open_database(path, one_thread=False, version=VERSION)
@@ -83,7 +87,7 @@ class Journal:
                 if self._database.execute("PRAGMA user_version").fetchone() != (VERSION,):
                     self._database.execute(f"PRAGMA user_version = {VERSION}")
                 stored_urls = {url for (url,) in self._database.execute("SELECT DISTINCT url FROM pending")}
-                for url in stored_urls - set(self._urls):
+                for url in stored_urls - set(self._queues):
                     self._database.execute("DELETE FROM pending WHERE url = ?", (url,))
         except (OSError, sqlite3.Error) as error:
             if isinstance(error, sqlite3.DatabaseError) and not isinstance(error, sqlite3.OperationalError):
@@ -182,15 +186,17 @@ class Journal:
         self._execute_for_rows("INSERT OR IGNORE INTO events VALUES {}", events)
         for url in self._urls:
             self._execute_for_rows("INSERT OR IGNORE INTO pending VALUES {}", [(url, event[0]) for event in events])
+        named = [(queue, record.number) for record in records for queue in record.egress_queues]
+        self._execute_for_rows("INSERT OR IGNORE INTO pending VALUES {}", named)
         self._write_incarnations(records)
-        for url in self._urls:
+        for url in self._queues:
             numbers = [(number,) for receiver, number in delivered if receiver == url]
             self._execute_for_rows("DELETE FROM pending WHERE url = ? AND number IN ({})", numbers, url)
         if records:
             oldest = records[-1].number - self._keep
             database.execute("DELETE FROM events WHERE number <= ?", (oldest,))
             database.execute("DELETE FROM ended WHERE number <= ?", (oldest,))
-            for url in self._urls:
+            for url in self._queues:
                 database.execute("DELETE FROM pending WHERE url = ? AND number <= ?", (url, oldest))
 
     def _write_incarnations(self, records: Sequence[JournalRecord]) -> None:

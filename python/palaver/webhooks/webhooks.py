@@ -19,18 +19,18 @@ from msgspec.structs import replace
 
 from palaver.observe import Metric, counters, gauges
 from palaver.protocol.errors import ProtocolError
+from palaver.protocol.mixes import Mix
 from palaver.rooms.observer import RoomChangeEvent, RoomIncarnation, UndeliveredEvents
-from palaver.server.signature import sign
 from palaver.settings import EventSettings, WebhookSettings
 from palaver.settings.groups import receiver_names
 from palaver.storage.disk_access import DiskAccess, DiskTimeoutError
 from palaver.tasks import cancel_and_wait
-from palaver.text.shared_secrets import secret_variants
 from palaver.timeouts import timeout_after
 from palaver.webhooks.callbacks import EVENT_CALLBACK, Callback, CallbackEventSender
 from palaver.webhooks.delivery import DISCARDED_HELP, EventSender
+from palaver.webhooks.egress_delivery import EgressEventSender, EgressFormat, egress_receivers, mix_of, queues_for
 from palaver.webhooks.event_encoder import EventEncoder, JournalRecord
-from palaver.webhooks.http_delivery import EventConverter, HttpEventSender, queue_name
+from palaver.webhooks.http_delivery import EventConverter, HttpEventSender, queue_name, sign_with_variants
 from palaver.webhooks.journal import DeliveredEvent, Journal
 from palaver.webhooks.journal_writer import JournalWriter
 from palaver.webhooks.nats_delivery import NATS_RECEIVER, NatsEventSender
@@ -152,20 +152,23 @@ class WebhookService:
         convert: EventConverter | None = None,
         is_replicated: bool = True,
         callback: Callback | None = None,
+        egress_format: EgressFormat | None = None,
     ) -> None:
         """Open the journal. `left` lists state directories of former worker processes, whose unsent events are sent, too.
 
         Without `convert`, webhook receivers get events in the format of the journal. `is_replicated` says whether other nodes may
-        take over this node's rooms, which must then carry their undelivered events.
+        take over this node's rooms, which must then carry their undelivered events. `settings.egress_allowed_urls` requires
+        `egress_format`.
         """
         urls = {queue_name(url): url for url in settings.urls}
         receivers = (*urls, NATS_RECEIVER) if events.nats else tuple(urls)
         if callback is not None:
             receivers += (EVENT_CALLBACK,)
         path = Path(state_dir) / JOURNAL_FILE if state_dir else None
+        egresses = egress_receivers(settings)
         with DiskAccess(path or ""):
-            journal = Journal(path, receivers, settings.queue_events)
-        self._key = settings.key
+            journal = Journal(path, receivers, settings.queue_events, [receiver.queue for receiver in egresses])
+        self._settings = settings
         self._secret = secret
         self._journal_writer = JournalWriter(journal, settings.queue_events, self._written, path or "")
         self.newest = journal.last()
@@ -194,6 +197,7 @@ class WebhookService:
             self._callback_delivery = CallbackEventSender(callback, settings, self._read_event, self._mark_done)
             self._webhook_deliveries.append(self._callback_delivery)
         self._deliveries = [*self._webhook_deliveries]
+        """Deliveries that get every event."""
         if self._nats_delivery is not None:
             self._deliveries.append(self._nats_delivery)
         self._interrupted = {incarnation.room: incarnation for incarnation in journal.unfinished()}
@@ -206,6 +210,16 @@ class WebhookService:
             for number, sid, created in journal.pending(delivery.receiver):
                 self._unconfirmed.setdefault(sid, []).append((delivery, number, created))
         self._retention = UndeliveredEventRetainer(len(self._deliveries))
+        self._egress_deliveries = {
+            receiver.queue: EgressEventSender(receiver, egress_format, settings, self._read_event, self._mark_done)
+            for receiver in egresses
+            if egress_format is not None
+        }
+        for queue, delivery in self._egress_deliveries.items():
+            self._webhook_deliveries.append(delivery)
+            for number, _, created in journal.pending(queue):
+                delivery.add(number, mix_of(journal.body(number) or b"").id, created)
+        self._senders = [*self._deliveries, *self._egress_deliveries.values()]
         self._is_replicated = is_replicated
         self.is_shutting_down = False
         """Whether the node is closing its last rooms, whose closing events then get the reason "shutdown"."""
@@ -219,12 +233,13 @@ class WebhookService:
                 events=events,
                 convert=convert,
                 callback=callback,
+                egress_format=egress_format,
             )
             for directory in left
         ]
 
     def _signatures(self, body: bytes) -> list[str]:
-        return [sign(body, self._key, secret, time.time()) for secret in secret_variants(self._secret())]
+        return sign_with_variants(self._settings.key, self._secret(), body)
 
     def observe(self, observed: RoomChangeEvent) -> None:
         """Queue a room event for the journal and the receivers, without blocking."""
@@ -237,7 +252,10 @@ class WebhookService:
         if observed.event == "moved_here" and observed.incarnation is not None and room is not None:
             for seq, event in sorted(room.events.items()):
                 self._store(self._encoder.encode_again(observed.incarnation, seq, event, observed.read_state), room)
-        self._store(self._encoder.encode(observed), room)
+        record = self._encoder.encode(observed)
+        if observed.event == "mix_updated" and isinstance(observed.details, Mix):
+            record = replace(record, egress_queues=(*queues_for(observed.details, self._settings),))
+        self._store(record, room)
 
     def _store(self, record: JournalRecord, room: UndeliveredEvents | None) -> None:
         if self._is_replicated and room is not None and record.body:
@@ -326,7 +344,7 @@ class WebhookService:
         self._release_unconfirmed([sid for sid in self._unconfirmed if sid not in held_back])
         coroutines = [
             ("events", self._journal_writer.run()),
-            *(("webhooks", delivery.run()) for delivery in self._deliveries),
+            *(("webhooks", delivery.run()) for delivery in self._senders),
         ]
         if is_elsewhere is not None:
             coroutines.append(("interrupted rooms", self._check_interrupted(is_elsewhere, sent_elsewhere)))
@@ -343,10 +361,10 @@ class WebhookService:
 
         The wait also ends as soon as `may_wait()` returns False.
         """
-        if not (self._tasks and self._deliveries):
+        if not (self._tasks and self._senders):
             return
         began = working_at = time.monotonic()
-        while (pending := [sender for sender in self._deliveries if sender.queue]) or self._journal_writer.is_writing:
+        while (pending := [sender for sender in self._senders if sender.queue]) or self._journal_writer.is_writing:
             now = time.monotonic()
             if self._journal_writer.is_writing or not all(sender.is_failing for sender in pending):
                 working_at = now
@@ -465,3 +483,6 @@ class WebhookService:
         for delivery in self._deliveries:
             for record in records:
                 delivery.add(record.number, record.incarnation.sid, record.created)
+        for record in records:
+            for queue in record.egress_queues:
+                self._egress_deliveries[queue].add(record.number, mix_of(record.body).id, record.created)

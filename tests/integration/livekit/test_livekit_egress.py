@@ -8,6 +8,7 @@ import os
 import signal
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
+from datetime import UTC, datetime
 from itertools import groupby, pairwise
 from pathlib import Path
 from typing import Any
@@ -21,6 +22,7 @@ from aiortc.rtp import RtpPacket, is_rtcp
 from livekit import api
 
 from harness.apps.web_app import serve_application
+from harness.apps.webhook_receiver import webhook_receiver
 from harness.clients.operator import ADMIN_TOKEN
 from harness.clients.raw_client import joined_client
 from harness.livekit.client import python_client
@@ -268,6 +270,96 @@ async def test_any_node_starts_lists_and_stops_a_livekit_egress(tmp_path: Path) 
             assert (await call_api(other, without_grant, method, message)).code == "unauthenticated"
             refusal = await call_api(other, server_token(roomRecord=True, room="another"), method, message)
             assert refusal.code == ("not_found" if method == "StopEgress" else "unauthenticated")
+
+
+async def test_own_webhooks_of_an_egress_survive_an_outage_and_a_restart_and_delay_no_other(tmp_path: Path) -> None:
+    async with webhook_receiver() as failing, webhook_receiver() as working:
+        parts: dict[str, Any] = {
+            "doors": {"livekit": True},
+            "media": MEDIA,
+            "node": {"state_dir": str(tmp_path / "state")},
+            "recording": {"folder": str(tmp_path / "calls")},
+            "webhooks": {"egress_allowed_urls": (failing.url, working.url), "key": KEY_ID},
+        }
+        failing.status = 503
+        async with running_node(**parts) as node, egress_client(node) as egress:
+            await call_api(node, server_token(roomCreate=True), "CreateRoom", api.CreateRoomRequest(name="room"))
+            for fields, named in (
+                ({"webhooks": [{"url": working.url + "s"}]}, "webhooks.egress_allowed_urls"),
+                ({"webhooks": [{"url": working.url, "signing_key": "unknown"}]}, "auth.keys"),
+                ({"image_outputs": [{"filename_prefix": ".hidden"}]}, "filename_prefix"),
+            ):
+                with pytest.raises(api.TwirpError, match=f"invalid_argument.*{named}"):
+                    await egress.start_room_composite_egress(composite(**fields))
+            webhooks = [
+                {"url": failing.url},
+                {"url": working.url, "filter_params": {"exclude_events": ["egress_updated"]}},
+            ]
+            id = (await egress.start_room_composite_egress(composite(webhooks=webhooks))).egress_id
+            await egress.stop_egress(api.StopEgressRequest(egress_id=id))
+            await working.wait_for_events(taken=2)
+            await failing.wait_for_events(refused=1)
+        failing.status = 200
+        async with running_node(**parts):
+            await failing.wait_for_events(taken=3)
+    assert [event["event"] for event in failing.taken] == ["egress_started", "egress_updated", "egress_ended"]
+    assert working.taken == failing.taken[::2]
+
+
+async def test_images_and_own_webhooks_of_an_egress_continue_at_the_next_owner_of_the_room(tmp_path: Path) -> None:
+    """The egress waits for its first participant until its first node has stopped. There is no store."""
+    images = [
+        {"filename_prefix": "images/{room_name}", "filename_suffix": suffix, "capture_interval": 1}
+        for suffix in api.ImageFileSuffix.values()
+    ]
+    async with (
+        webhook_receiver() as receiver,
+        two_nodes(
+            media=MEDIA,
+            recording={"folder": str(tmp_path)},
+            http={"admin_token": ADMIN_TOKEN},
+            webhooks={"egress_allowed_urls": (receiver.url,)},
+        ) as nodes,
+        python_client() as alice,
+    ):
+        await call_api(nodes[0], server_token(roomCreate=True), "CreateRoom", api.CreateRoomRequest(name="room"))
+        owner, other = owner_and_other(nodes, "room")
+        async with egress_client(other) as egress:
+            request = composite(
+                layout="grid-light",
+                advanced={"width": 180, "height": 180, "framerate": 5},
+                image_outputs=images,
+                webhooks=[{"url": receiver.url, "signing_key": KEY_ID}],
+            )
+            id = (await egress.start_room_composite_egress(request)).egress_id
+            await receiver.wait_for_events(taken=1)
+            await owner.node.drain()
+            await owner.node.close()
+            await alice.join(other.url.removesuffix("/v1"), other.token("alice", "room"))
+            await alice.run("show", RED)
+            folder = tmp_path / id.removeprefix("EG_")
+            await wait_until((folder / "recording.json").exists, "the recorder has joined")
+            await wait_until(lambda: any(file.seconds > 1.5 for file in read_index(folder).files), "video is recorded")
+            await egress.stop_egress(api.StopEgressRequest(egress_id=id))
+            info = await wait_for(egress, id, has_ended)
+        await wait_until(lambda: receiver.taken[-1]["event"] == "egress_ended", "the last webhook has arrived")
+
+        result = info.image_results[0]
+        assert ([*info.image_results], result.filename_prefix) == ([result] * 3, str(tmp_path / "images/room"))
+        assert result.image_count == -(-info.file_results[0].duration // 10**9)
+        names = {"room.jpeg"}
+        for index in range(result.image_count):
+            seconds, milliseconds = divmod(result.started_at // 10**6 + 1000 * index, 1000)
+            time = f"{datetime.fromtimestamp(seconds, UTC):%Y%m%d%H%M%S}{milliseconds:03}"
+            names |= {f"room_{index:05}.jpeg", f"room_{time}.jpeg"}
+        assert {file.name for file in tmp_path.glob("images/*")} == names
+        image = Mp4(tmp_path / "images/room_00001.jpeg")
+        assert [image.share(color, 0) for color in (RED, (255, 255, 255))] == pytest.approx([0.55, 0.44], abs=0.06)
+
+        (tmp_path / "images/room.jpeg").write_bytes(b"of a later recording")
+        admin = Admin("http://{}:{}".format(*other.node.http_address), ADMIN_TOKEN)
+        await asyncio.to_thread(admin.delete_recording, folder.name)
+        assert [*tmp_path.rglob("*.jpeg")] == [tmp_path / "images/room.jpeg"]
 
 
 async def test_livekit_egress_request_gets_the_reason_why_the_node_cannot_record() -> None:

@@ -19,6 +19,7 @@ from palaver.doors.livekit.egress_info import egress_info
 from palaver.doors.livekit.egress_request import as_room_composite, recording_request
 from palaver.doors.livekit.request_fields import REQUEST_FIELDS, unsupported_fields
 from palaver.doors.livekit.twirp import TwirpError
+from palaver.protocol.egress_webhooks import is_allowed
 from palaver.protocol.mixes import Mix, Mp4Options
 
 UNIMPLEMENTED = {
@@ -168,6 +169,9 @@ def test_format_of_an_audio_egress_follows_the_file_type_then_the_suffix_then_th
         ({"image_outputs": [{"filename_suffix": 9}]}, "filename_suffix"),
         ({"image_outputs": [{"filename_prefix": "../a"}]}, "filename_prefix"),
         ({"image_outputs": [{"filename_prefix": "a" * 990}]}, "filename_prefix is too long"),
+        ({"webhooks": [{"url": "https://a.test"}] * 5}, "at most 4 webhooks"),
+        ({"webhooks": [{"url": "https://a.test/" + "a" * 4096}]}, "4096 bytes"),
+        ({"webhooks": [{"url": "https://a:b@a.test"}]}, "webhooks.url"),
         ({"custom_base_url": "https://example.org"}, "custom_base_url"),
         ({"layout": "carousel-light"}, "carousel-light"),
         ({"audio_only": True, "video_only": True}, "video_only"),
@@ -202,3 +206,13 @@ def test_egress_info_repeats_the_request_without_its_credentials() -> None:
     )
     assert (info.source_type, info.image_results[0].filename_prefix) == (egress.EGRESS_SOURCE_TYPE_WEB, "b")
     assert [(output.interval_s, output.width, output.height) for output in options.images] == [(10, 1280, 720)]
+
+
+def test_allowed_webhook_url_covers_only_its_origin_and_the_paths_below_it() -> None:
+    inside = ["a.test/hook", "A.test:443/hook/b", "a.test/hook?space=https://b.test/../c"]
+    outside = [
+        *("a.test", "a.test/hooks", "a.test:444/hook", "a.test.b.test/hook", "a.test@b.test/hook", "a.test?/hook"),
+        *("a.test/hook/../b", "a.test/hook/%2e%2E/b", "a.test/hook/..\\b", "a.test/hook/.\t./b", "a.test/hook/..;/b"),
+    ]
+    assert [url for url in inside + outside if is_allowed(f"https://{url}", ["https://a.test/hook/"])] == inside
+    assert not is_allowed("http://a.test/hook", ["https://a.test"])

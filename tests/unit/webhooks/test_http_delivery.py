@@ -68,7 +68,7 @@ async def test_webhook_sender_picks_the_signature_variant_from_the_receivers_res
     )
     seen, left = [], list(answers)
 
-    async def post(body: bytes, signature: str) -> tuple[int, str]:
+    async def post(url: str, body: bytes, signature: str) -> tuple[int, str]:
         seen.append(signature)
         status = left.pop(0)
         return status, "" if status == 200 else f"status {status}"
@@ -89,7 +89,7 @@ async def test_webhook_delivery_resumes_when_a_pause_expires_between_two_clock_r
     async def body(number: int) -> bytes:
         return b"{}"
 
-    async def post(body: bytes, signature: str) -> tuple[int, str]:
+    async def post(url: str, body: bytes, signature: str) -> tuple[int, str]:
         arrived.set()
         return 200, ""
 

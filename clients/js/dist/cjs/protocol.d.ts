@@ -348,6 +348,19 @@ export interface DtlsParameters {
 export interface EgressOptions {
     /** Whether the background is white. */
     light?: boolean | undefined;
+    /** Whether the largest tile fills the frame. */
+    singleTile?: boolean | undefined;
+    images?: ImageOutput[] | undefined;
+    webhooks?: EgressWebhook[] | undefined;
+    /** LiveKit's request, without paths and credentials. */
+    request?: Record<string, unknown> | undefined;
+}
+/** Receiver of the events of one egress, in LiveKit's format. */
+export interface EgressWebhook {
+    url: string;
+    /** Id of a secret in `auth.keys`. Default: `webhooks.key`. */
+    signingKey?: string | undefined;
+    skippedStates?: ("aborted" | "complete" | "failed" | "mixing" | "recording" | "starting")[] | undefined;
 }
 export type Empty = Record<string, never>;
 /** Simulcast layer, with the fields of W3C RTCRtpEncodingParameters. */
@@ -404,6 +417,23 @@ export interface IceServer {
     urls: string[];
     username?: string | null | undefined;
     credential?: string | null | undefined;
+}
+/** Request for JPEG images of a mix at a fixed interval. */
+export interface ImageOutput {
+    /** Prefix of the keys in a store, without `recording.s3_prefix`. */
+    key: string;
+    /** Prefix of the paths below `recording.folder`, if there is no store. */
+    file: string;
+    suffix: "index" | "none" | "timestamp";
+    intervalS: number;
+    width: number;
+    height: number;
+}
+/** Images of one output in one part of a recording. */
+export interface ImageSeries {
+    count: number;
+    /** Prefix of the keys in a store, or of the absolute paths. */
+    prefix?: string | undefined;
 }
 export interface Invitation {
     id: string;
@@ -1134,6 +1164,8 @@ export interface RecordingPart {
     spans?: Period[] | undefined;
     /** Uploaded files, beginning with the mixed one. */
     objects?: RecordedObject[] | undefined;
+    /** Images of an egress, which `objects` omits. */
+    images?: ImageSeries[] | undefined;
 }
 /** Event for moderators when media do not reach the disk or the store. Has no `seq`, and is repeated after a resume. */
 export interface RecordingProblem {

@@ -6,6 +6,7 @@ request_fields.py refuses the fields that are never supported. This module refus
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
 from datetime import UTC, datetime
 from typing import Any, Final, NamedTuple, NoReturn
 
@@ -14,12 +15,14 @@ from google.protobuf import json_format
 from livekit.protocol import egress as api
 from livekit.protocol import models
 
-from palaver.doors.livekit.egress_info import AUDIO_MIXING
+from palaver.doors.livekit.egress_info import AUDIO_MIXING, STATES
 from palaver.doors.livekit.twirp import TwirpError
+from palaver.protocol.egress_webhooks import MAX_EGRESS_WEBHOOKS, origin_of
 from palaver.protocol.mixes import (
     LONGEST_IMAGE_ENDING,
     MAX_PIXELS,
     EgressOptions,
+    EgressWebhook,
     Format,
     ImageOutput,
     ImageSuffix,
@@ -84,6 +87,8 @@ DEFAULT_IMAGE_SECONDS: Final = 10
 """Interval of images without `capture_interval`, in seconds, as in LiveKit's egress service."""
 MAX_IMAGE_OUTPUTS: Final = 4
 """Maximum number of image outputs of an egress, each of which can give thousands of files."""
+MAX_WEBHOOK_BYTES: Final = 4096
+"""Maximum size of a webhook's URL, key and filter, in bytes. Every event of the egress repeats them."""
 REDACTED: Final = {"accessKey": "{access_key}", "secret": "{secret}", "sessionToken": "{session_token}"}
 """LiveKit's replacement for each credential of a store in `EgressInfo`."""
 PUBLIC_STORE_FIELDS: Final = ("bucket", "endpoint", "region", "forcePathStyle")
@@ -122,6 +127,7 @@ def as_room_composite(request: api.StartEgressRequest) -> api.RoomCompositeEgres
         advanced=request.advanced if request.HasField("advanced") else None,
         file_outputs=files,
         image_outputs=images,
+        webhooks=request.webhooks,
     )
 
 
@@ -163,6 +169,7 @@ def recording_request(
         light=request.layout.endswith("-light"),
         single_tile=request.layout.startswith("single-"),
         images=images,
+        webhooks=[*_webhooks(request)],
         request=_redacted(request),
     )
     return RecordingRequest(body, key, egress)
@@ -198,6 +205,21 @@ def _check_image_outputs(request: api.RoomCompositeEgressRequest, images: list[I
         _refuse("image_outputs with the same filename_prefix would overwrite each other")
     if any(output.s3 != _output_of(request).s3 for output in request.image_outputs):
         _refuse("image_outputs must have the same s3 as the file, because a recording has one store")
+
+
+def _webhooks(request: api.RoomCompositeEgressRequest) -> Iterator[EgressWebhook]:
+    if len(request.webhooks) > MAX_EGRESS_WEBHOOKS:
+        _refuse(f"an egress can have at most {MAX_EGRESS_WEBHOOKS} webhooks")
+    for webhook in request.webhooks:
+        if webhook.ByteSize() > MAX_WEBHOOK_BYTES:
+            _refuse(f"an entry of webhooks must not have more than {MAX_WEBHOOK_BYTES} bytes")
+        if not origin_of(webhook.url):
+            _refuse("webhooks.url must be an http:// or https:// URL without credentials, blanks and fragment")
+        included, excluded = webhook.filter_params.include_events, webhook.filter_params.exclude_events
+        skipped = [
+            state for state, (_, event) in STATES.items() if (event not in included if included else event in excluded)
+        ]
+        yield EgressWebhook(webhook.url, webhook.signing_key, skipped)
 
 
 def _redacted(request: api.RoomCompositeEgressRequest) -> dict[str, Any]:

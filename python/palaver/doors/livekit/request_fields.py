@@ -51,8 +51,8 @@ REQUEST_FIELDS: Final = {
     # Egress; egress_request.py refuses the values that a node cannot honour
     "RoomEgress": Fields("room", refused="participant tracks"),
     "RoomCompositeEgressRequest": Fields(
-        "room_name layout audio_only audio_mixing video_only file file_outputs image_outputs preset advanced",
-        refused="custom_base_url stream stream_outputs segments segment_outputs webhooks",
+        "room_name layout audio_only audio_mixing video_only file file_outputs image_outputs preset advanced webhooks",
+        refused="custom_base_url stream stream_outputs segments segment_outputs",
     ),
     "EncodedFileOutput": Fields("file_type filepath s3", refused="gcp azure aliOSS", without_effect="disable_manifest"),
     "ImageOutput": Fields(
@@ -65,7 +65,9 @@ REQUEST_FIELDS: Final = {
         "key_frame_interval",
         refused="audio_quality video_quality",
     ),
-    "StartEgressRequest": Fields("room_name template preset advanced outputs storage", refused="web media webhooks"),
+    "StartEgressRequest": Fields("room_name template preset advanced outputs storage webhooks", refused="web media"),
+    "WebhookConfig": Fields("url signing_key filter_params"),
+    "FilterParams": Fields("include_events exclude_events"),
     "TemplateSource": Fields("layout audio_only video_only", refused="custom_base_url"),
     "Output": Fields("file images storage", refused="stream segments"),
     "StorageConfig": Fields("s3", refused="gcp azure aliOSS"),

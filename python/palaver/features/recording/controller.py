@@ -9,6 +9,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from palaver.features.recording.state import RecordingState, make_recording_id, recorders_of, requested_id
+from palaver.protocol.egress_webhooks import NO_SECRET, NOT_ALLOWED, is_allowed, signing_secret
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.room_admin import (
     KickUser,
@@ -89,6 +90,7 @@ class RecordingController:
             )
         if store is not None and (problem := store_problem(store, self.settings.recording) or self.why_no_upload()):
             raise ProtocolError("invalid_params", problem, path="$.s3")
+        _check_webhooks(egress or EgressOptions(), self.settings)
         if room.call == "p2p":
             raise ProtocolError(
                 "conflict", "a peer-to-peer call cannot be recorded, because its media do not pass through the node"
@@ -135,6 +137,15 @@ def _check_mix_options(format: Format, layout: LayoutOrNone, mp4: Mp4Options, ch
         raise ProtocolError("invalid_params", f"the file must end in .{format}", path="$.mp4.file")
     if mp4.file and (problem := file_problem(mp4.file)):
         raise ProtocolError("invalid_params", f"the file {problem}", path="$.mp4.file")
+
+
+def _check_webhooks(egress: EgressOptions, settings: LiveSettings) -> None:
+    """Raise ProtocolError invalid_params if this node must not send a webhook of an egress, or cannot sign it."""
+    for webhook in egress.webhooks:
+        if not is_allowed(webhook.url, settings.tree.webhooks.egress_allowed_urls):
+            raise ProtocolError("invalid_params", NOT_ALLOWED)
+        if not signing_secret(settings.auth, webhook.signing_key or settings.tree.webhooks.key):
+            raise ProtocolError("invalid_params", NO_SECRET)
 
 
 def _check_image_files(mix: Mix) -> None:
