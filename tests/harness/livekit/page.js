@@ -88,6 +88,8 @@ globalThis.participant = (() => {
       return me.publishTrack(output.stream.getAudioTracks()[0], { source: Track.Source.Microphone });
     },
     simulcast: () => me.publishTrack(film(540), { source: Track.Source.Camera, degradationPreference: "maintain-resolution" }),
+    publishCamera: (options) => me.publishTrack(film(180), { source: Track.Source.Camera, ...options }),
+    subscribeTo: (identity) => room.remoteParticipants.get(identity).trackPublications.forEach((track) => track.setSubscribed(true)),
     quality: (identity, name) => camera(identity).setVideoQuality(VideoQuality[name]),
     display(identity, style) {
       camera(identity).track.attachedElements[0].style = style;
