@@ -281,14 +281,23 @@ class Participant(Struct, eq=False):
 
     @property
     def effective_grants(self) -> dict[str, Any]:
-        """Permissions after applying the role: observers and hidden participants publish nothing, moderators have `roomAdmin`."""
+        """Permissions after applying the role: observers and hidden participants have no tracks, moderators have `roomAdmin`."""
         grants: dict[str, Any] = msgspec.to_builtins(self.grants)
         if self.role == "observer" or self.hidden:
-            grants["canPublish"] = grants["canPublishData"] = False
+            grants["canPublish"], grants["canPublishData"] = False, "data" in self.transport_rights.sends
         if self.role == "observer" and self.grants.can_publish_data and not self.hidden:
             grants["canChat"] = True  # independent of the chat mode, whose changes would otherwise walk the audience
         grants["roomAdmin"] = self.is_moderator
         return grants
+
+    @property
+    def transport_rights(self) -> MediaRights:
+        """Rights on a transport to a media node. Beyond `media_rights`, a hidden participant may send anonymous data packets."""
+        room = self.session.room
+        if not self.hidden or room is None or self.role == "observer" or not self.grants.can_publish_data:
+            return self.media_rights
+        has_packets = any(part.forwards_packets_of(self) for part in room.parts)
+        return MediaRights(frozenset({"data"}), self.media_rights.receives) if has_packets else self.media_rights
 
     @property
     def hidden(self) -> bool:

@@ -59,6 +59,10 @@ class RoomPart:
         """Return whether the others must know a participant, who therefore cannot return to the audience."""
         return self.owns(participant.identity)
 
+    def forwards_packets_of(self, participant: Participant) -> bool:
+        """Return whether this part forwards a participant's data packets, which need not name their sender."""
+        return False
+
     def resumes_without_snapshot(self, participant: Participant) -> bool:
         """Return whether a participant's client needs the events from before a takeover, because it takes no snapshot."""
         return False

@@ -919,7 +919,8 @@ class MediaEventHandler:
             if is_text:
                 self.on_lossy_message(participant.session, data)
             return
-        rights = MediaRights.of(participant.grants, room.role_in_chat(participant))
+        role = room.role_in_chat(participant)
+        rights = participant.transport_rights if participant.hidden else MediaRights.of(participant.grants, role)
         if (handler := self.data_handlers.get(label)) and "data" in rights.sends:
             room.media.data_sources[handle.peer] = handle
             handler.received(room, participant, label, data, is_text)

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from livekit.protocol.room import PerformRpcRequest, PerformRpcResponse
+from livekit.protocol.models import ParticipantInfo
+from livekit.protocol.room import PerformRpcRequest, PerformRpcResponse, RoomParticipantIdentity
 
 from harness.livekit.balancer import balancer
 from harness.livekit.client import python_client
@@ -54,3 +55,21 @@ async def test_livekit_data_packets_and_server_rpcs_reach_clients_at_any_node_of
             request.method = "unknown"
             code, body = await call_api(other, token, "PerformRpc", request)
             assert (code, b"RpcError 1400" in body) == ("unimplemented", True)
+
+
+async def test_hidden_livekit_client_sends_data_and_text_without_a_name_and_answers_server_rpcs() -> None:
+    async with two_nodes(media={}, rooms={}) as nodes, python_client() as lena, python_client() as bot:
+        await join(lena, nodes[0], "lena")
+        _, other = owner_and_other(nodes, ROOM)
+        await bot.join(livekit_url(other), other.token("bot", ROOM, hidden=True, canSubscribe=False))
+        await bot.run("say", "one", "news", [], True)
+        await bot.run("text", "two", [])
+        state = await lena.until(lambda state: len(state["messages"]) == 2, "gets both")
+        assert (state["messages"], [*state["participants"]]) == ([["", "news", "one"], ["", "text", "two"]], ["lena"])
+
+        token = server_token(roomAdmin=True, room=ROOM)
+        request = PerformRpcRequest(room=ROOM, destination_identity="bot", method="greet", payload="hello")
+        reply = await call_api(other, token, "PerformRpc", request)
+        assert PerformRpcResponse.FromString(reply.body).payload == "operator says hello"
+        reply = await call_api(other, token, "GetParticipant", RoomParticipantIdentity(room=ROOM, identity="bot"))
+        assert ParticipantInfo.FromString(reply.body).permission.can_publish_data

@@ -77,7 +77,7 @@ class AudienceChat:
     def introduce(self, room: Room, sender: Participant) -> None:
         """List an unlisted sender if the room has a place, and hold the sender's packets for a moment."""
         now = sender.chatted_at = self._sessions.now()
-        if not sender.is_unlisted:
+        if not sender.is_unlisted or sender.hidden:
             return
         senders = [listed for listed in room.dispatcher.listed.values() if listed.is_listed_for_chat]
         # Most places of a small list remain for viewers who raise a hand.

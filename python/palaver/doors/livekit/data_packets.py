@@ -156,7 +156,9 @@ class DataPacketRouter:
             packet.sequence = (packet.sequence + job.attempts * ATTEMPT_STEP) % 2**32
         _name_sender(packet, participant)
         others = self._send_packet(room, label, peers, packet, participant.peer)
-        if (others or audience is not None) and kind == "user" and len(packet.user.payload) <= MAX_DATA:
+        # A message of the signaling protocol would reveal a hidden sender.
+        is_convertible = kind == "user" and len(packet.user.payload) <= MAX_DATA and not participant.hidden
+        if is_convertible and (others or audience is not None):
             topic, to = packet.user.topic or DEFAULT_TOPIC, others if audience is None else None
             message = SendMessage(topic, data_of(packet.user.payload), to=to, lossy=label == LOSSY)
             with audience.prepaid() if audience is not None and participant.is_viewer else nullcontext():
@@ -289,7 +291,7 @@ def _name_sender(packet: DataPacket, sender: Participant) -> None:
     """Overwrite the fields that name the sender of a packet, as LiveKit's server does.
 
     An agent may send chat messages and text streams, such as transcripts, under the identity of the person who spoke. These
-    packets are marked as generated.
+    packets are marked as generated. Of a hidden sender, only the SID remains, by which receivers recognize repeated packets.
     """
     packet.participant_sid = participant_sid(sender.peer)
     if packet.participant_identity not in ("", sender.identity) and _is_agent(sender):
@@ -299,10 +301,10 @@ def _name_sender(packet: DataPacket, sender: Participant) -> None:
         if packet.stream_header.HasField("text_header"):
             packet.stream_header.text_header.generated = True
             return
-    packet.participant_identity = sender.identity
+    packet.participant_identity = "" if sender.hidden else sender.identity
     if packet.HasField("user"):
-        packet.user.participant_identity = sender.identity
-        packet.user.participant_sid = packet.participant_sid
+        packet.user.participant_identity = packet.participant_identity
+        packet.user.participant_sid = "" if sender.hidden else packet.participant_sid
 
 
 class Base64Payload(Struct):

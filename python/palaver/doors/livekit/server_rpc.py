@@ -135,7 +135,7 @@ class ServerRpc:
             raise ProtocolError("not_found", NOT_IN_ROOM)
         if target.peer not in data_clients(room):
             raise ProtocolError("wrong_state", "the participant is no LiveKit client")
-        if "data" not in target.media_rights.sends:
+        if "data" not in target.transport_rights.sends:
             raise ProtocolError("wrong_state", "the participant could not answer, because it may not publish data")
         in_room = sum(other.room == room.id for other in self._calls.values())
         if in_room >= MAX_ROOM_CALLS or len(self._calls) >= MAX_CALLS:

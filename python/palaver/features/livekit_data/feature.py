@@ -81,6 +81,9 @@ class DataClients(RoomPart):
     def close(self) -> None:
         self.by_peer.clear()
 
+    def forwards_packets_of(self, participant: Participant) -> bool:
+        return participant.peer in self.by_peer
+
     def resumes_without_snapshot(self, participant: Participant) -> bool:
         return participant.peer in self.by_peer
 

@@ -314,14 +314,12 @@ def test_forged_sender_field_with_another_protobuf_wire_type_is_removed_from_a_l
     assert b"bob" not in packets.media.sent[0][2].SerializeToString()
 
 
-@pytest.mark.parametrize(
-    "change", ["none", "canPublishData", "observer", "hidden", "demoted", "withdrawn", "muted", "banned"]
-)
+@pytest.mark.parametrize("change", ["none", "canPublishData", "observer", "demoted", "withdrawn", "muted", "banned"])
 def test_livekit_data_packet_is_forwarded_only_if_its_sender_may_call_send_message(
     packets: Packets, change: str
 ) -> None:
     stage = packets.stage
-    grants = {"canPublishData": change != "canPublishData", "hidden": change == "hidden"}
+    grants = {"canPublishData": change != "canPublishData"}
     sender = stage.enter_with("sam", "observer" if change == "observer" else "participant", **grants)
     packets.open(sender)
     owner, room = stage.enter("olga", role="owner"), stage.plane.sessions.rooms["room"]
@@ -343,6 +341,33 @@ def test_livekit_data_packet_is_forwarded_only_if_its_sender_may_call_send_messa
         if sender.is_open:
             sender.call("sendMessage", topic="chat", data="x")
     assert forwarded == ((2, 2) if packets.carol.take("message") else (0, 0))
+
+
+@pytest.mark.parametrize("is_in_audience", [False, True])
+def test_data_of_a_hidden_livekit_client_reaches_only_livekit_clients_and_names_no_sender(
+    packets: Packets, is_in_audience: bool
+) -> None:
+    if is_in_audience:
+        packets.stage.enter("olga", role="owner").call("updateRoom", listedPeers=4)
+    sender = packets.stage.enter_with("sam", "participant", hidden=True)
+    packets.open(sender)
+    packets.stage.advance(1)
+    packets.carol.take("peerJoined")
+    packets.send(sender, DataPacket(participant_identity="bob", user=UserPacket(payload=b"x", participant_sid="PA_b")))
+    packets.stage.advance(1)
+    ((recipients, _, packet),) = packets.media.sent
+    assert recipients == {packets.alice.peer, packets.bob.peer}
+    assert (packet.participant_identity, packet.user) == ("", UserPacket(payload=b"x"))
+    assert packets.carol.take("message") == packets.carol.take("peerJoined") == []
+    assert packets.room.participants[sender.peer].is_unlisted == is_in_audience
+
+
+@pytest.mark.parametrize(("role", "may_publish"), [("observer", True), ("participant", False)])
+def test_hidden_livekit_client_needs_the_right_to_publish_data(packets: Packets, role: Any, may_publish: bool) -> None:
+    sender = packets.stage.enter_with("sam", role, hidden=True, canPublishData=may_publish)
+    packets.open(sender)
+    packets.send(sender, DataPacket(user=UserPacket(payload=b"x")))
+    assert packets.media.sent == []
 
 
 @pytest.mark.parametrize(("count", "copies"), [(1000, 1), (1001, 0)])
