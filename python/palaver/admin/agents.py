@@ -87,7 +87,8 @@ class AgentsApi:
         actor = moderator_of(call.caller, room)
         if job not in jobs_of(room):
             raise ProtocolError("not_found", "there is no such agent; its job may have ended")
-        if is_person(call.caller) and job in room.peer_of:  # the rules for removing a participant apply
-            self._administration.kick(room, KickUser(identity=job, reason=DISMISSED), actor)
+        identity = jobs_of(room)[job].identity
+        if is_person(call.caller) and identity in room.peer_of:  # the rules for removing a participant apply
+            self._administration.kick(room, KickUser(identity=identity, reason=DISMISSED), actor)
         self._sessions.features.get(Agents).end(room, job, DISMISSED)
         return ChangedFlagResult(True)

@@ -218,7 +218,7 @@ class PreparedRoomView(Result):
 class JobView(Result):
     """Job of an agent in a room."""
 
-    id: Annotated[str, Meta(description="Id of the job, which is also the identity of the agent.")]
+    id: Annotated[str, Meta(description="Id of the job, and the identity of the agent unless `identity` is set.")]
     agent: str
     metadata: str
     restart: Literal["always", "never"]
@@ -230,6 +230,7 @@ class JobView(Result):
         Meta(description="A failed job gets no agent until it is retried. Omitted by nodes of release 0.2."),
     ] = None
     error: Annotated[str, Meta(description="Reason why the last attempt of a failed job has failed.")] = ""
+    identity: Annotated[str, Meta(description="Identity that a LiveKit worker has chosen for the agent.")] = ""
 
 
 class MediaNodeView(Result):
@@ -324,6 +325,9 @@ class ParticipantView(Result):
     joined_at: JoinedAt = 0
     traits: ClientTraits = {}
     media_node: Annotated[str, Meta(description="Name of the participant's media node. Omitted: none yet.")] = ""
+    vacant: Annotated[bool, Meta(description="Whether this agent with a chosen identity awaits its replacement.")] = (
+        False
+    )
 
 
 class MessageResult(SendMessageResult):

@@ -25,7 +25,7 @@ from palaver.admin.schemas import (
     RoomView,
     SessionView,
 )
-from palaver.features.agents.jobs import Job, heartbeat_of, jobs_of
+from palaver.features.agents.jobs import Job, find_agent, find_job, heartbeat_of, jobs_of
 from palaver.features.recording.state import RecordingState, recorders_of, requested_id
 from palaver.records.bans import BanRecord
 from palaver.rooms.participant import Participant
@@ -146,7 +146,7 @@ def _media_node_views(room: Room) -> list[MediaNodeView]:
 
 
 def job_view(room: Room, job: Job) -> JobView:
-    agent = room.participants.get(room.peer_of.get(job.id, ""))
+    agent = find_agent(room, job)
     is_connected = agent is not None and agent.session.sink is not None
     return JobView(
         job.id,
@@ -158,6 +158,7 @@ def job_view(room: Room, job: Job) -> JobView:
         is_connected,
         "failed" if job.error else "running" if is_connected else "waiting",
         job.error,
+        job.chosen_identity,
     )
 
 
@@ -165,6 +166,7 @@ def participant_view(participant: Participant, nodes: ClusterAdminClient | None 
     room = participant.session.room
     assert room is not None, "the session of a participant has a room"
     report = heartbeat_of(participant) if room.id.startswith(REGISTRY) else None
+    job = find_job(room, participant.identity)
     return ParticipantView(
         peer=participant.peer,
         identity=participant.identity,
@@ -191,6 +193,7 @@ def participant_view(participant: Participant, nodes: ClusterAdminClient | None 
         links=len(participant.peer_connections),
         grants=participant.effective_grants,
         worker=None if report is None else AgentWorkerView(report.jobs, report.free),
+        vacant=job is not None and bool(job.chosen_identity) and job.counted == job.number,
     )
 
 

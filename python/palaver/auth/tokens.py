@@ -252,6 +252,7 @@ class BaseJwtPayload(Struct, kw_only=True):
     kind: Raw = _NULL
     room_config: Raw = msgspec.field(default=_NULL, name="roomConfig")
     job: Raw = _NULL
+    job_id: Raw = _NULL
     worker: Raw = _NULL
     palaver_login: dict[str, str] | msgspec.UnsetType = msgspec.UNSET
 
@@ -365,6 +366,7 @@ def claims_of(
         room_config=None if payload.room_config is _NULL else _read_room_config(payload.room_config),
         # Other tokens may use a claim of this name for something else.
         job=(_decode_optional(payload.job, _job_number) or 0) if grants.agent else 0,
+        job_id=(_decode_optional(payload.job_id, _token_id) or "") if grants.agent else "",
         worker=_decode_optional(payload.worker, _worker) if grants.agent else None,
         has_default_metadata_grant=video.can_update_own_metadata is None,
         private=payload.palaver_login,
@@ -574,6 +576,7 @@ class TokenVerifier:
             **({"call": claims.call} if claims.call else {}),
             **({"roomConfig": msgspec.to_builtins(claims.room_config)} if claims.room_config else {}),
             **({"job": claims.job} if claims.job else {}),
+            **({"job_id": claims.job_id} if claims.job_id else {}),
             **({"worker": msgspec.to_builtins(claims.worker)} if claims.worker else {}),
             **({"aud": self._settings.audience} if self._settings.audience else {}),
             **top_level,
@@ -747,10 +750,10 @@ def mint(
 ) -> str:
     """Return an HS256 token that lets `identity` join `room` (None: any room).
 
-    `grants` extends or overrides the `video` claim; `chaos`, `diag`, `job`, `seat`, `worker` and `orig_exp` go to the top level.
+    `grants` extends or overrides the `video` claim, except for Palaver's own claims, such as `job`, which go to the top level.
     `now` is in seconds since the Unix epoch.
     """
-    names = "chaos", "diag", "job", "seat", "worker", "orig_exp"
+    names = "chaos", "diag", "job", "job_id", "seat", "worker", "orig_exp"
     top_level = {key: msgspec.to_builtins(grants[key]) for key in names if key in grants}
     admin = {"roomAdmin": True} if role in ("owner", "moderator") else {}
     claims: dict[str, Any] = {

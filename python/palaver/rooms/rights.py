@@ -275,6 +275,8 @@ class Claims(Struct, frozen=True):
     """Private data of a login by the application's `authenticate`, whose token must never reach a client. Unset for others."""
     seen_at: float | None = None
     """Time at which a node first saw an undated token, in seconds since the Unix epoch. None for other tokens."""
+    job_id: str = ""
+    """Id of an agent's job. May be empty if `identity` is that id."""
 
     @property
     def has_own_entry(self) -> bool:

@@ -541,7 +541,7 @@ class JobView(TypedDict):
     """Job of an agent in a room."""
 
     id: str
-    """Id of the job, which is also the identity of the agent."""
+    """Id of the job, and the identity of the agent unless `identity` is set."""
     agent: str
     metadata: str
     restart: Literal["always", "never"]
@@ -555,6 +555,8 @@ class JobView(TypedDict):
     """A failed job gets no agent until it is retried. Omitted by nodes of release 0.2."""
     error: NotRequired[str]
     """Reason why the last attempt of a failed job has failed."""
+    identity: NotRequired[str]
+    """Identity that a LiveKit worker has chosen for the agent."""
 
 
 class MediaNodeView(TypedDict):
@@ -673,6 +675,8 @@ class ParticipantView(TypedDict):
     """Features of the client program, which the other participants can read."""
     mediaNode: NotRequired[str]
     """Name of the participant's media node. Omitted: none yet."""
+    vacant: NotRequired[bool]
+    """Whether this agent with a chosen identity awaits its replacement."""
 
 
 class BanView(TypedDict):

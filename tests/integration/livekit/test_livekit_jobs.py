@@ -52,10 +52,10 @@ class Worker:
                 pass
         return getattr(message, kind)
 
-    async def accept(self) -> Any:
+    async def accept(self, **answer: Any) -> Any:
         """Accept the next job, and return the assignment."""
         job = (await self.receive("availability")).job
-        await self.send(availability=agent.AvailabilityResponse(job_id=job.id, available=True))
+        await self.send(availability=agent.AvailabilityResponse(job_id=job.id, available=True, **answer))
         return await self.receive("assignment")
 
     async def end(self, assignment: Any, status: agent.JobStatus) -> None:
@@ -227,3 +227,88 @@ async def test_agent_of_a_banned_livekit_worker_leaves_and_another_worker_gets_i
         async with running_worker(node, identity="spare") as spare:
             assert (await spare.accept()).job.dispatch_id == assignment.job.dispatch_id
             assert list_jobs(node)[0].failures == 0
+
+
+async def list_identities(client: api.LiveKitAPI) -> set[str]:
+    response = await client.room.list_participants(api.ListParticipantsRequest(room="r"))
+    return {participant.identity for participant in response.participants}
+
+
+async def test_livekit_agent_has_the_identity_and_profile_that_its_worker_chose() -> None:
+    async with call() as node, running_worker(node) as worker, api.LiveKitAPI(http_url(node), KEY_ID, SECRET) as client:
+        assignment = await worker.accept(
+            participant_identity="scribe",
+            participant_name="Scribe",
+            participant_metadata="fast",
+            participant_attributes={"language": "fr"},
+        )
+        async with joined(node, assignment.token) as process:
+            info = (await receive(process, "join")).join.participant
+            assert (info.identity, info.name, info.metadata) == ("scribe", "Scribe", "fast")
+            assert info.attributes == {"language": "fr", "lk.agent_name": "helper"}
+            (dispatch,) = await client.agent_dispatch.list_dispatch("r")
+            for job in (assignment.job, *dispatch.state.jobs):
+                assert (job.state.status, job.state.participant_identity) == (agent.JS_RUNNING, "scribe")
+            async with joined(node, node.token("scribe", "r")) as person:
+                assert (await receive(person, "leave")).leave.reason == DisconnectReason.JOIN_FAILURE
+            await client.agent_dispatch.delete_dispatch(dispatch.id, "r")
+            assert await list_identities(client) == {"alice"}
+
+
+@pytest.mark.parametrize("next_identity", ["scribe", "other", ""])
+async def test_replacement_of_a_livekit_agent_finds_the_chosen_identity_unused_and_keeps_it(next_identity: str) -> None:
+    async with call() as node, running_worker(node) as worker, api.LiveKitAPI(http_url(node), KEY_ID, SECRET) as client:
+        assignment = await worker.accept(participant_identity="scribe", participant_name="First")
+        async with joined(node, assignment.token) as process:
+            first = (await receive(process, "join")).join.participant
+        await worker.end(assignment, agent.JS_FAILED)
+        await wait_until(lambda: list_jobs(node)[0].failures)
+        assert await list_identities(client) == {"alice"}
+        assignment = await worker.accept(participant_identity=next_identity, participant_name="Second")
+        async with joined(node, assignment.token) as process:
+            second = (await receive(process, "join")).join.participant
+            assert (second.sid, second.identity, second.name) == (first.sid, "scribe", "Second")
+            assert await list_identities(client) == {"alice", "scribe"}
+            await send(process, leave=LeaveRequest())
+            await wait_until(lambda: not list_jobs(node))
+
+
+async def test_livekit_agent_replaces_the_agent_of_another_job_that_chose_the_same_identity() -> None:
+    async with call() as node, running_worker(node) as worker, api.LiveKitAPI(http_url(node), KEY_ID, SECRET) as client:
+        token = (await worker.accept(participant_identity="scribe")).token
+        async with joined(node, token) as process:
+            await receive(process, "join")
+            request = api.CreateAgentDispatchRequest(agent_name="helper", room="r")
+            dispatch = await client.agent_dispatch.create_dispatch(request)
+            await worker.accept(participant_identity="scribe")
+            assert (await receive(process, "leave")).leave.reason == DisconnectReason.DUPLICATE_IDENTITY
+        with pytest.raises(aiohttp.WSServerHandshakeError, match=r"^404"):
+            async with joined(node, token):
+                pass
+        assert [job.id for job in list_jobs(node)] == [dispatch.id]
+        assert await list_identities(client) == {"alice", "scribe"}
+
+
+@pytest.mark.parametrize("identity", ["alice", "x" * 2000], ids=["taken", "invalid"])
+async def test_livekit_agent_gets_the_id_of_its_job_instead_of_an_unusable_identity(
+    identity: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    async with call() as node, running_worker(node) as worker, api.LiveKitAPI(http_url(node), KEY_ID, SECRET) as client:
+        assignment = await worker.accept(participant_identity=identity)
+        assert await list_identities(client) == {"alice", assignment.job.dispatch_id}
+        assert "an agent gets the id of its job instead of the chosen identity" in caplog.text
+
+
+@pytest.mark.parametrize(
+    ("answer", "cause"),
+    [({"participant_identity": "eve"}, "banned"), ({"participant_attributes": {"lk.kind": "sip"}}, "lk.kind")],
+)
+async def test_livekit_agent_job_fails_if_the_room_refuses_the_chosen_profile(
+    answer: dict[str, Any], cause: str
+) -> None:
+    async with call(max_attempts=1) as node, running_worker(node) as worker:
+        node.node.plane.administration.ban("eve", "", None, "", OPERATOR)
+        job = (await worker.receive("availability")).job
+        await worker.send(availability=agent.AvailabilityResponse(job_id=job.id, available=True, **answer))
+        await wait_until(lambda: list_jobs(node)[0].error)
+        assert cause in list_jobs(node)[0].error

@@ -67,7 +67,7 @@ def _dispatch(room: str, view: JobView) -> api.AgentDispatch:
         room=Room(name=room),
         agent_name=view.agent,
         metadata=view.metadata,
-        state=JobState(status=status, error=view.error, participant_identity=view.id),
+        state=JobState(status=status, error=view.error, participant_identity=view.identity or view.id),
     )
     return api.AgentDispatch(
         id=view.id,

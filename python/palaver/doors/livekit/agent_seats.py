@@ -3,18 +3,22 @@
 from __future__ import annotations
 
 import logging
+import time
 from collections.abc import Mapping
+from typing import Final
 
 from palaver.admin.operation import Operation, OperationCall
 from palaver.doors.livekit.agent_sessions import list_chat
 from palaver.doors.livekit.room_service import AdminApiClient
 from palaver.doors.livekit.twirp import TwirpError
-from palaver.features.agents.jobs import ChatMessage, find_agent, jobs_of, release_job
+from palaver.features.agents.jobs import ChatMessage, check_identity, find_agent, find_job, jobs_of, release_job
 from palaver.protocol.methods.session import EMPTY, Empty
 from palaver.protocol.types import Params, Result
 from palaver.rooms.room import Room
 
 log = logging.getLogger(__name__)
+
+UNUSABLE_IDENTITY: Final = "an agent gets the id of its job instead of the chosen identity: %s"
 
 
 class ChatHistoryResult(Result):
@@ -37,6 +41,14 @@ class ReleaseRequest(Params):
     """Serial number of the offer whose agent hands the job over."""
 
 
+class IdentityRequest(Params):
+    identity: str
+
+
+class IdentityResult(Result):
+    identity: str
+
+
 class AgentSeats:
     """Provider of the operations, which run at the owner of a job's room."""
 
@@ -49,7 +61,19 @@ class AgentSeats:
                       "Get the offer whose agent has the seat of a job.", self._get_seat, SeatResult),
             Operation("POST", "/v1/rooms/{room}/agents/{job}/release", "releaseAgentSeat",
                       "Hand a job over to another worker.", self._release, Empty, body=ReleaseRequest, body_required=True),
+            Operation("POST", "/v1/rooms/{room}/agents/{job}/identity", "resolveAgentIdentity",
+                      "Get the identity for the next agent of a job.", self._resolve_identity, IdentityResult,
+                      body=IdentityRequest, body_required=True),
         )  # fmt: skip
+
+    def _resolve_identity(self, call: OperationCall) -> IdentityResult:
+        """Return the identity of a job's seat, or the requested one if there is no seat. Raise ProtocolError conflict."""
+        room = self._rooms.get(call.path["room"])
+        if room is not None and (job := jobs_of(room).get(call.path["job"])) is not None:
+            if find_agent(room, job) is not None:
+                return IdentityResult(job.identity)
+            check_identity(room, job, call.body.identity, time.time())
+        return IdentityResult(call.body.identity)
 
     def _get_chat(self, call: OperationCall) -> ChatHistoryResult:
         room = self._rooms.get(call.path["room"])
@@ -57,8 +81,8 @@ class AgentSeats:
         return ChatHistoryResult([] if job is None else list_chat(job))
 
     def _get_seat(self, call: OperationCall) -> SeatResult:
-        room = self._rooms.get(call.path["room"])
-        if room is None or (job := jobs_of(room).get(call.path["job"])) is None:
+        room, name = self._rooms.get(call.path["room"]), call.path["job"]
+        if room is None or (job := jobs_of(room).get(name) or find_job(room, name)) is None:
             return SeatResult()
         if job.error:
             return SeatResult(job.number)
@@ -74,11 +98,27 @@ class AgentSeats:
 
 
 async def fetch_seat(admin: AdminApiClient, room: str, job: str) -> SeatResult:
-    """Return which agent has the seat of a job, or an empty result if the room's owner cannot tell."""
+    """Return which agent has the seat of a job, or an empty result if the room's owner cannot tell.
+
+    `job` is the id of the job or the identity of its agent.
+    """
     try:
         return await admin.call("getAgentSeat", SeatResult, room=room, job=job)
     except TwirpError:
         return SeatResult()
+
+
+async def resolve_identity(admin: AdminApiClient, room: str, job: str, wanted: str) -> str:
+    """Return the identity for the next agent of a job. Raise TwirpError if the room's owner does not answer."""
+    try:
+        result = await admin.call("resolveAgentIdentity", IdentityResult, room=room, job=job, body={"identity": wanted})
+    except TwirpError as error:
+        if error.code not in ("already_exists", "invalid_argument", "unimplemented"):
+            raise
+        if wanted != job:
+            log.warning(UNUSABLE_IDENTITY, error, extra={"job": job})
+        return job
+    return result.identity
 
 
 async def fetch_chat(admin: AdminApiClient, room: str, job: str) -> list[ChatMessage]:

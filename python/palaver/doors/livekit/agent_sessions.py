@@ -11,7 +11,7 @@ from google.protobuf.message import DecodeError
 from livekit.protocol.agent_pb.agent_session import AS_SPEAKING, ASSISTANT, USER, AgentSessionMessage
 from livekit.protocol.models import DataPacket, DataStream
 
-from palaver.features.agents.jobs import ChatMessage, Job, Speech, jobs_of, update_job
+from palaver.features.agents.jobs import ChatMessage, Job, Speech, find_job, update_job
 from palaver.rooms.participant import Participant
 from palaver.rooms.room import Room
 
@@ -88,7 +88,7 @@ class AgentSessions:
 
         If the sender is an agent with a job, store the chat messages in the job, for a replacement agent.
         """
-        job = jobs_of(room).get(sender.identity)
+        job = find_job(room, sender.identity)
         if job is not None:
             _follow_speech(room, job, packet)
         streams = self._of_others if job is None else self._of_agents
@@ -137,7 +137,7 @@ def _follow_speech(room: Room, job: Job, packet: DataPacket) -> None:
     if job.speech is not None and job.speech.number != job.number:
         update_job(room, job, chat=list_chat(job), speech=None)
     header, chunk = packet.stream_header, packet.stream_chunk
-    if header.topic == TRANSCRIPT_TOPIC and packet.participant_identity in ("", job.id):
+    if header.topic == TRANSCRIPT_TOPIC and packet.participant_identity in ("", job.identity):
         job.speech = None if header.compression else Speech(job.number, zlib.crc32(header.stream_id.encode()))
     elif chunk.content and job.speech is not None and job.speech.stream == zlib.crc32(chunk.stream_id.encode()):
         job.speech.text = (job.speech.text + _words_of(chunk.content))[-MAX_CHAT:]

@@ -40,7 +40,14 @@ from palaver.admin.schemas import ParticipantPage, RoomView
 from palaver.doors.client import BackgroundTasks, ClientEventListener, InProcessClient, RequestRefused
 from palaver.doors.entrance import HttpError, SocketEntrance
 from palaver.doors.guard import AdmittedUpgrade
-from palaver.doors.livekit.agent_seats import AgentSeats, fetch_chat, fetch_seat, release_seat
+from palaver.doors.livekit.agent_seats import (
+    UNUSABLE_IDENTITY,
+    AgentSeats,
+    fetch_chat,
+    fetch_seat,
+    release_seat,
+    resolve_identity,
+)
 from palaver.doors.livekit.participant import AGENT_STORE, SERVER_INFO
 from palaver.doors.livekit.room_service import AdminApiClient, describe_participant, describe_room
 from palaver.doors.livekit.room_view import with_metadata
@@ -56,6 +63,7 @@ from palaver.protocol.methods.agent import MAX_ERROR, AgentReportParams, JobOffe
 from palaver.protocol.methods.conversation import UpdatePeer, UpdatePeerResult
 from palaver.protocol.methods.session import Empty, Join
 from palaver.protocol.types import MAX_WIDE_NAME
+from palaver.protocol.text import name_violation
 from palaver.rooms.reserved import REGISTRY
 from palaver.rooms.rights import WorkerClaim
 from palaver.signaling.plane import SignalingPlane
@@ -87,6 +95,10 @@ CHAT: Final = "palaver.chat"
 """Name of the job attribute that contains the conversation so far, as a JSON list of objects with `role` and `content`."""
 AGENT_STATE: Final = "lk.agent.state"
 """Name of the participant attribute from which LiveKit's UI components read an agent's state, such as "initializing"."""
+AGENT_NAME: Final = "lk.agent_name"
+"""Name of the participant attribute with the name under which the agent's worker has registered."""
+PROFILE_ERRORS: Final = ("banned", "forbidden", "invalid_params", "too_large")
+"""Reasons for which a room would refuse the same identity, name, metadata and attributes of an agent again."""
 
 CreateToken = Callable[..., str]
 """Function that returns an agent's token for an identity, a room and further grants, or raises LookupError."""
@@ -353,15 +365,41 @@ class AgentWorker(ClientEventListener):
                 log.info("an agent worker has rejected a job", extra=self._log_fields | {"job": offer.job})
                 self._add_outcome(offer.job, offer.number, "done")
             return
-        number = claims_of(offer.token).job_offer
+        try:
+            job.state.participant_identity = await self._choose_identity(offer, response)
+        except TwirpError as error:
+            log.info("an accepted job must be offered again: %s", error, extra={"job": offer.job})
+            self._terminate(id)
+            return
+        await self._assign(offer, job, response)
+
+    async def _choose_identity(self, offer: events.JobOffered, response: agent.AvailabilityResponse) -> str:
+        """Return the identity for the agent of an accepted job. Raise TwirpError if the room's owner does not answer."""
+        wanted = response.participant_identity
+        if wanted in ("", f"agent-{response.job_id}"):  # the default of the SDKs is no choice
+            wanted = offer.job
+        elif rule := name_violation(wanted, is_wide=True):
+            log.warning(UNUSABLE_IDENTITY, rule, extra={"job": offer.job})
+            wanted = offer.job
+        if wanted == offer.job and offer.attempt == 1:
+            return wanted
+        return await resolve_identity(self._admin, offer.room, offer.job, wanted)
+
+    async def _assign(self, offer: events.JobOffered, job: agent.Job, response: agent.AvailabilityResponse) -> None:
+        """Reserve the seat of an accepted job, and send the worker the token for the agent's process."""
+        id, identity, number = job.id, job.state.participant_identity, claims_of(offer.token).job_offer
+        if self.name:
+            response.participant_attributes[AGENT_NAME] = self.name
         worker = WorkerClaim.of(self._request.claims)
-        create_token = partial(self._create_token, offer.job, offer.room, job=number, worker=worker)
+        create_token = partial(self._create_token, identity, offer.room, job=number, job_id=offer.job, worker=worker)
         accepted = self._accepted[id] = AcceptedJob(self._request.connect, offer, partial(self._release, id))
         try:
             # The reservation sets the agent's name and attributes, whether or not the agent may change them later.
             ticket = await accepted.join(create_token(**self._grants | {"canUpdateOwnMetadata": True}), response)
         except RequestRefused as error:
-            log.info("a job needs no further agent: %s", error, extra={"job": offer.job})
+            log.info("a room has refused an agent: %s", error, extra={"job": offer.job})
+            if error.reason in PROFILE_ERRORS:
+                self._add_outcome(offer.job, offer.number, "failed", f"the room has refused the agent: {error}")
             self._accepted.pop(id, None)
             accepted.client.disconnect()
             self._terminate(id)
@@ -374,6 +412,7 @@ class AgentWorker(ClientEventListener):
         job.state.started_at = job.state.updated_at = time.time_ns()
         self._send(assignment=agent.JobAssignment(job=job, token=token))
         self._track_running(job)
+        self._report()  # an agent that loses its connection before the next report would count as lost with its worker
 
     async def _describe_target(self, offer: events.JobOffered) -> tuple[Room, ParticipantInfo | None]:
         """Return the room and the participant of a job. They have only their names if the room's owner does not answer."""
@@ -453,8 +492,8 @@ class AcceptedJob(ClientEventListener):
         joined = await self.client.join(request)
         if AGENT_STATE in joined.you.attributes:
             attributes[AGENT_STATE] = "initializing"
-        if attributes.items() - joined.you.attributes.items():
-            await self.client.call("updatePeer", UpdatePeer(attributes={**attributes}), UpdatePeerResult)
+        if attributes.items() - joined.you.attributes.items() or name not in (None, joined.you.name):
+            await self.client.call("updatePeer", UpdatePeer(name=name, attributes={**attributes}), UpdatePeerResult)
         return joined.session.ticket
 
     async def report(self) -> None:

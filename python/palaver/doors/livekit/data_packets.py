@@ -27,7 +27,7 @@ from palaver.doors.livekit.audience_chat import AudienceChat
 from palaver.doors.livekit.data_track_router import DATA_TRACK_LABEL, DataTrackRouter
 from palaver.doors.livekit.ids import participant_sid, peer_of
 from palaver.doors.livekit.reliable_data import RELIABLE, Packet, ReliableDelivery
-from palaver.features.agents.jobs import jobs_of
+from palaver.features.agents.jobs import find_job
 from palaver.features.livekit_data.feature import DataClients, LiveKitData, data_clients
 from palaver.protocol import events
 from palaver.protocol.codec import MAX_NESTING, json_nests_deeper
@@ -151,7 +151,7 @@ class DataPacketRouter:
         if self._agent_sessions.read(room, participant, packet) and not participant.is_moderator:
             # AgentSession streams reveal the agent's instructions and can change them, so only moderators get the streams.
             peers = [peer for peer in peers if room.participants[peer].is_moderator]
-        if packet.sequence and (job := jobs_of(room).get(participant.identity)) is not None:
+        if packet.sequence and (job := find_job(room, participant.identity)) is not None:
             # Receivers would drop packets as duplicates if they repeated the previous agent's sequence numbers.
             packet.sequence = (packet.sequence + job.attempts * ATTEMPT_STEP) % 2**32
         _name_sender(packet, participant)

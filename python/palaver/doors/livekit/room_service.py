@@ -355,8 +355,11 @@ def person_of(claims: Claims) -> Claims | None:
 
 
 def _may_see(claims: Claims, participant: ParticipantView) -> bool:
-    """Return whether a participant may be listed for a token. Only an application's server sees others who are hidden."""
-    return not participant.hidden or claims.identity in ("", participant.identity)
+    """Return whether a participant may be listed for a token. Only an application's server sees others who are hidden.
+
+    A lost agent is not listed, because workers reject a job if they find their chosen identity in the room.
+    """
+    return not participant.vacant and (not participant.hidden or claims.identity in ("", participant.identity))
 
 
 def job_request(dispatch: RoomAgentDispatch | CreateAgentDispatchRequest) -> dict[str, str]:

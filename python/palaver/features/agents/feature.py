@@ -12,6 +12,7 @@ from palaver.features.agents.jobs import (
     Heartbeats,
     Job,
     RoomJobs,
+    find_agent,
     has_callers,
     is_agent,
     is_caller,
@@ -136,7 +137,7 @@ class Agents(SignalingFeature):
         """Mark a job as failed and remove its agent. The job keeps its state and its conversation for a retry."""
         job.number = job.counted = room.next_number()  # all offers so far become void
         update_job(room, job, error=error)
-        if (agent := room.find_participant(job.id)) is not None:
+        if (agent := find_agent(room, job)) is not None:
             self._dismiss(agent.session, "timeout", "the job has failed")
         self._sessions.close_if_empty(room, 0.0)
 
@@ -163,7 +164,7 @@ class Agents(SignalingFeature):
         return plan.closing_delay or 0.0
 
     def _dismiss_agent(self, room: Room, job: str, reason: str) -> None:
-        if (agent := room.find_participant(job)) is not None:
+        if job in jobs_of(room) and (agent := find_agent(room, jobs_of(room)[job])) is not None:
             self._dismiss(agent.session, "closed", reason)
         room.part(RoomJobs).by_id.pop(job, None)
         room.mark_changed("")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from palaver.features.agents.jobs import AgentHeartbeat, Heartbeats, jobs_of, release_job, update_job
+from palaver.features.agents.jobs import AgentHeartbeat, Heartbeats, find_job, release_job, update_job
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.agent import AgentReportParams
 from palaver.protocol.methods.session import EMPTY, Empty
@@ -23,7 +23,7 @@ class AgentHandler:
     def report(self, message: Message, params: AgentReportParams) -> Empty:
         """Record the caller's heartbeat and load, and save the job's state if given. Heartbeats are not replicated."""
         room, participant = message.room_and_participant
-        job = jobs_of(room).get(participant.identity)
+        job = find_job(room, participant.identity)
         if not participant.grants.agent:
             raise ProtocolError("forbidden", need="agent")
         if params.state is not None:

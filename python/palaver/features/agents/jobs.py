@@ -11,6 +11,7 @@ from msgspec import Struct
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.events import Deletion, Message
 from palaver.protocol.methods.agent import JobOfferStatus
+from palaver.protocol.text import in_nfc
 from palaver.protocol.types import LIVEKIT_KIND
 from palaver.rooms.observer import LeaveReason, RemovalCause
 from palaver.rooms.participant import Participant
@@ -61,7 +62,6 @@ class Job(Struct):
     """Assignment of an agent to a room. A lost agent may be replaced, but two agents never hold the same job at once."""
 
     id: str
-    """Id of the job, which is also the identity of its agent."""
     agent: str
     """Name of the requested agent. The job is offered only to agent workers that have registered under this name."""
     metadata: str = ""
@@ -91,6 +91,13 @@ class Job(Struct):
     """Whether the callers whom the job serves have left, as opposed to not having arrived yet."""
     speech: Speech | None = None
     """Turn that is not in `chat` yet. A new word does not cause a replication, which would copy the whole job each time."""
+    chosen_identity: str = ""
+    """Identity that a LiveKit worker has chosen for the agent, or empty."""
+
+    @property
+    def identity(self) -> str:
+        """Identity of the job's agent. No two jobs of a room have the same."""
+        return self.chosen_identity or self.id
 
 
 class AgentHeartbeat(Struct):
@@ -121,26 +128,31 @@ class RoomJobs(RoomPart):
         self.by_id: dict[str, Job] = {}
         self._host = feature
 
+    def find(self, identity: str) -> Job | None:
+        return next((job for job in self.by_id.values() if job.identity == identity), None)
+
     def check_join(self, claims: Claims) -> None:
-        if claims.identity in self.by_id:
+        if self.owns(claims.identity):
             raise ProtocolError("conflict", "this identity belongs to an agent of the room", path="$.token")
 
     def has_dispatched(self, claims: Claims) -> bool:
-        job = self.by_id.get(claims.identity)
+        job = self.by_id.get(claims.job_id or claims.identity)
         return job is not None and 0 < claims.job == job.number
 
     def owns(self, identity: str) -> bool:
-        return identity in self.by_id
+        return identity in self.by_id or self.find(identity) is not None
 
     def on_acknowledge(self, participant: Participant, seen_before: int, done: int) -> None:
-        if done > participant.session.seq_done and (job := self.by_id.get(participant.identity)) is not None:
+        if done > participant.session.seq_done and (job := self.find(participant.identity)) is not None:
             keep_messages(self.room, job, done)
             participant.session.mark_changed()  # a successor would keep the same messages again
 
     def before_leave(self, participant: Participant, reason: LeaveReason, cause: RemovalCause | None) -> None:
+        if (job := self.find(participant.identity)) is None:
+            return
         if reason not in ("timeout", "replaced") and not (cause is not None and cause.is_replaceable):
-            self.by_id.pop(participant.identity, None)
-        elif (job := self.by_id.get(participant.identity)) is not None:
+            del self.by_id[job.id]
+        else:
             keep_messages(self.room, job, self.room.log.seq)
 
     def after_leave(self, participant: Participant, reason: LeaveReason) -> None:
@@ -162,13 +174,16 @@ class RoomJobs(RoomPart):
         self.by_id = copy.record.jobs
 
     def merge(self, copy: RoomCopy) -> None:
-        """Adopt the jobs of the other copy, except for jobs that have ended in this room."""
+        """Adopt the jobs of the other copy, except for jobs that have ended in this room or whose identity is taken."""
         for id, job in copy.record.jobs.items():
-            local_job = self.by_id.get(id)
-            if local_job is None and copy.peer_of.get(id) not in self.room.departed.reasons:
+            local_job, chosen = self.by_id.get(id), job.chosen_identity
+            is_taken = bool(chosen) and (self.owns(chosen) or is_held_without_job(self.room, chosen))
+            if local_job is not None:
+                local_job.number = max(local_job.number, job.number)  # older offers of both sides become void
+                if not is_taken and find_agent(self.room, local_job) is None:
+                    local_job.chosen_identity = chosen
+            elif not is_taken and copy.peer_of.get(job.identity) not in self.room.departed.reasons:
                 self.by_id[id] = job
-            elif local_job is not None and job.number > local_job.number:  # older offers of both sides become void
-                local_job.number = job.number
 
 
 class Heartbeats(RoomPart):
@@ -188,6 +203,38 @@ def jobs_of(room: Room) -> Mapping[str, Job]:
     return {} if part is None else part.by_id
 
 
+def find_job(room: Room, identity: str) -> Job | None:
+    """Return the job whose agent has an identity, or None."""
+    part = room.find_part(RoomJobs)
+    return None if part is None else part.find(identity)
+
+
+def is_held_without_job(room: Room, identity: str) -> bool:
+    """Return whether a participant has joined with an identity and a token of its own."""
+    holder = room.find_participant(identity)
+    return holder is not None and not (holder.session.claims and holder.session.claims.job)
+
+
+def check_identity(room: Room, job: Job, identity: str, now: float) -> None:
+    """Raise ProtocolError conflict unless a job's agent may take an identity. `now` is in seconds since the Unix epoch.
+
+    A worker must neither remove or imitate a person, nor gain the role that an absent person was promoted to.
+    """
+    if identity in (job.id, job.identity):
+        return
+    standings = room.rules.standings
+    is_promoted = (
+        identity in standings.by_identity
+        and standings.promotion_of(identity, room.role_revocations, None, now) is not None
+    )
+    if (
+        is_promoted
+        or identity in jobs_of(room)
+        or any(is_held_without_job(room, form) for form in (identity, in_nfc(identity)))
+    ):
+        raise ProtocolError("conflict", "the identity belongs to another participant")
+
+
 def update_job(room: Room, job: Job, **changes: object) -> None:
     """Set and replicate fields of one of a room's jobs. Raise AttributeError for an unknown field."""
     for name, value in changes.items():
@@ -204,7 +251,7 @@ def heartbeat_of(participant: Participant) -> AgentHeartbeat | None:
 
 def find_agent(room: Room, job: Job) -> Participant | None:
     """Return the participant that is a job's agent, connected or not, or None if the agent is not in the room."""
-    return room.find_participant(job.id)
+    return room.find_participant(job.identity)
 
 
 def list_agents(room: Room) -> Iterator[tuple[Job, Participant]]:
@@ -284,7 +331,7 @@ def list_missed_messages(room: Room, job: Job, seat: Participant | None) -> list
     else:
         messages = room.messages.exchanged(seat, room.log.seq)
     acknowledged = {message.id for message in job.messages}
-    return [message for message in messages if message.identity != job.id and message.id not in acknowledged]
+    return [message for message in messages if message.identity != job.identity and message.id not in acknowledged]
 
 
 def _limit_size(messages: Iterable[Message]) -> list[Message]:

@@ -4,7 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from palaver.features.agents.jobs import Job, find_agent, has_agent, jobs_of, list_missed_messages, update_job
+from palaver.features.agents.jobs import (
+    Job,
+    RoomJobs,
+    check_identity,
+    find_agent,
+    find_job,
+    has_agent,
+    jobs_of,
+    list_missed_messages,
+    update_job,
+)
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.session import Join, JoinResult, Resume
 from palaver.rooms.rights import Claims
@@ -33,7 +43,7 @@ class AgentJoins:
     def _find_job(self, claims: Claims, name: str) -> tuple[Room, Job]:
         """Return the room and the job of an agent's token. Raise ProtocolError not_found if the job has ended."""
         room = self._sessions.rooms.get(name)
-        job = None if room is None else jobs_of(room).get(claims.identity)
+        job = None if room is None else jobs_of(room).get(claims.job_id or claims.identity)
         if room is None or job is None or job.error:
             raise ProtocolError("not_found", "the job has ended")
         return room, job
@@ -48,6 +58,14 @@ class AgentJoins:
         ):
             raise ProtocolError("conflict", "another agent has the job")
 
+    def _assign_identity(self, room: Room, job: Job, identity: str) -> None:
+        """Give a job the identity of its joining agent. Another job with that identity ends, and the join replaces its agent."""
+        if (seat := find_agent(room, job)) is not None:  # only LiveKit's workers can continue a chosen identity
+            self._sessions.dismiss(seat.session, "timeout", "another agent has the job")
+        if (other := find_job(room, identity)) is not None and other is not job:
+            del room.part(RoomJobs).by_id[other.id]
+        update_job(room, job, chosen_identity="" if identity == job.id else identity)
+
     def join(self, steps: JoinSteps, message: Message, params: Join, claims: Claims) -> JoinResult:
         """Join the caller as the agent of a job. A replacement agent takes over the session and peer id of the previous agent.
 
@@ -57,7 +75,8 @@ class AgentJoins:
         room, job = self._find_job(claims, params.room)
         self._check_job_is_free(room, job, claims)
         self._check_bans(claims, room.id)
-        previous = find_agent(room, job)
+        check_identity(room, job, claims.identity, self._sessions.wall())
+        previous = find_agent(room, job) if claims.identity == job.identity else None
         if previous is None:
             request = JoinRequest(
                 message.session,
@@ -72,6 +91,7 @@ class AgentJoins:
             )
             check_attributes(request.all_attributes)
             steps.check_place(request)
+            self._assign_identity(room, job, claims.identity)
             result = steps.add_participant(message, request, params)
         else:
             room.clear_seat(previous)

@@ -504,6 +504,8 @@ class SessionHandler:
             raise ProtocolError("wrong_state", "the session has been resumed or has ended in the meantime")
         if not self.is_here(request.room):
             raise RoomOwnedByOtherNode(request.room)
+        for part in self.sessions.rooms[request.room].parts if request.room in self.sessions.rooms else ():
+            part.check_join(request.claims)
         self._check_join(message, request, params, self.sessions.rules_at(request.room))
 
     async def _negotiate_and_join(
