@@ -72,7 +72,8 @@ globalThis.participant = (() => {
       }]);
       const speakers = room.activeSpeakers.map(({ identity }) => identity);
       const subscribed = everybody.slice(1).flatMap(({ trackPublications }) => [...trackPublications.values()].filter(({ track }) => track)).length;
-      return { room: room.name, subscribed, participants: Object.fromEntries(participants), received, heights, speakers, messages, log };
+      const canPublish = me.permissions?.canPublish;
+      return { room: room.name, canPublish, subscribed, participants: Object.fromEntries(participants), received, heights, speakers, messages, log };
     },
     async publish() {
       await me.publishTrack(film(180), { source: Track.Source.Camera, name: "picture" });

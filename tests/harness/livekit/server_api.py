@@ -41,7 +41,11 @@ async def call_api(node: RunningNode, token: str, method: str, request: Message)
 
 @asynccontextmanager
 async def two_nodes(**groups: dict[str, Any]) -> AsyncIterator[tuple[RunningNode, RunningNode]]:
-    parts = {"doors": {"livekit": True}, "media": {"embedded": False}, "rooms": {"departure_seconds": 0, "grace_ms": 10}}
+    parts = {
+        "doors": {"livekit": True},
+        "media": {"embedded": False},
+        "rooms": {"departure_seconds": 0, "grace_ms": 10},
+    }
     parts |= groups
     async with running_node(cluster={"enabled": True, "leave_seconds": 0.1}, **parts) as one:
         assert one.node.cluster is not None

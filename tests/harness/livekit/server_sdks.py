@@ -7,8 +7,10 @@ import contextlib
 import json
 import os
 import re
+import subprocess
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager
+from datetime import timedelta
 from typing import Any
 
 import pytest
@@ -86,6 +88,8 @@ def _token(options: dict[str, Any], kind: Any, grants: dict[str, Any], room_conf
     token = api.AccessToken(KEY_ID, SECRET).with_grants(video).with_kind(kind)
     token = token.with_identity(options["identity"]).with_name(options["name"])
     token = token.with_metadata(options["metadata"]).with_attributes(options["attributes"])
+    if "ttl" in options:
+        token = token.with_ttl(timedelta(seconds=options["ttl"]))
     return token.with_room_config(ParseDict(room_config, protocol.RoomConfiguration())).to_jwt()
 
 
@@ -93,18 +97,35 @@ def _token(options: dict[str, Any], kind: Any, grants: dict[str, Any], room_conf
 async def javascript_server(node: RunningNode) -> AsyncIterator[Call]:
     """Use `livekit-server-sdk` in Node."""
     await asyncio.to_thread(installed, "livekit-server-sdk", HERE)
+    async with _process_server(node, *node_command(), str(HERE / "server.mjs")) as call:
+        yield call
+
+
+@contextlib.asynccontextmanager
+async def rust_server(node: RunningNode) -> AsyncIterator[Call]:
+    """Use the crate `livekit-api`, for the methods in rust/src/main.rs. The first build takes about a minute."""
+    target = HERE.parents[2] / "target/programs/livekit-rust"
+    build = ["cargo", "build", "--quiet", "--locked", "--target-dir", target]
+    await asyncio.to_thread(subprocess.run, build, cwd=HERE / "rust", check=True)
+    async with _process_server(node, str(target / "debug/livekit-rust-server")) as call:
+        yield call
+
+
+@contextlib.asynccontextmanager
+async def _process_server(node: RunningNode, *program: str) -> AsyncIterator[Call]:
     process = await asyncio.create_subprocess_exec(
-        *(*node_command(), str(HERE / "server.mjs"), http_url(node), KEY_ID, SECRET),
+        *(*program, http_url(node), KEY_ID, SECRET),
         env=os.environ | {"NO_PROXY": "*"},
         stdin=asyncio.subprocess.PIPE,
         stdout=asyncio.subprocess.PIPE,
     )
     assert process.stdin is not None and process.stdout is not None
-    stdin, stdout = process.stdin, process.stdout
+    stdin, stdout, turn = process.stdin, process.stdout, asyncio.Lock()
 
     async def call(*command: Any) -> Any:
-        stdin.write(json.dumps(command).encode() + b"\n")
-        answer = json.loads(await asyncio.wait_for(stdout.readline(), TIMEOUT_SECONDS))
+        async with turn:
+            stdin.write(json.dumps(command).encode() + b"\n")
+            answer = json.loads(await asyncio.wait_for(stdout.readline(), TIMEOUT_SECONDS))
         if "error" in answer:
             raise ServerRefused(answer["error"])
         return answer["result"]
