@@ -41,6 +41,7 @@ class TokenOptions(TypedDict, total=False):
     attributes: Mapping[str, str] | None
     metadata: str | None
     kind: str | None
+    kindDetails: Sequence[str] | None
     call: Literal["node", "p2p"] | None
     roomConfig: Mapping[str, Any] | None
     chaos: bool | None
@@ -176,6 +177,7 @@ _SHAPE: Final[dict[str, Any]] = {
     "role": get_args(RoleName),
     "call": ("node", "p2p"),
     "attributes": {"*": _TEXT},
+    "kindDetails": [_TEXT],
     "video": dict.fromkeys((*_GRANTS.values(), "room", "ingressAdmin", "destinationRoom")),
     "roomConfig": {
         "maxParticipants": _COUNT,

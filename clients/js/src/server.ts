@@ -101,6 +101,7 @@ export interface TokenOptions extends Grants, Pick<Claims, "name" | "role" | "at
   seconds?: number | undefined;
   metadata?: string | undefined;
   kind?: string | undefined;
+  kindDetails?: readonly string[] | undefined;
   call?: "node" | "p2p" | undefined;
   roomConfig?: {
     maxParticipants?: number | undefined;
@@ -419,6 +420,7 @@ const SHAPE = {
   role: new Set(["owner", "moderator", "presenter", "participant", "observer"]),
   call: new Set(["node", "p2p"]),
   attributes: { "*": TEXT },
+  kindDetails: [TEXT],
   video: unchecked([...GRANTS.values(), "room", "ingressAdmin", "destinationRoom"]),
   roomConfig: {
     maxParticipants: COUNT,

@@ -191,6 +191,8 @@ class RoomsApi:
         following = heapq.nsmallest(query.limit + 1, filter(query.cursor.__lt__, peers))  # a room may have 50,000
         page_keys, cursor = first_page(following, str, query.limit)
         views = [participant_view(room.participants[peer], self._nodes) for peer in page_keys]
+        for view in views if FOR_LIVEKIT in call.door_arguments else ():
+            view.version = room.short_version
         return ParticipantPage(views, cursor)
 
     def update_room(self, call: OperationCall) -> Deferred[RoomVersionResult]:

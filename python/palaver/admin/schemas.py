@@ -279,6 +279,7 @@ class RoomView(Result):
     ] = None
     media_nodes: Annotated[list[MediaNodeView], Meta(description="Media nodes, most participants first.")] = []
     recorders: Annotated[int, Meta(description="Number of recorders, which are among `participants`.")] = 0
+    dependents: Annotated[int, Meta(description="Number of agents and recorders, which are among `participants`.")] = 0
 
 
 class RoomPage(ListPage):
@@ -328,6 +329,7 @@ class ParticipantView(Result):
     vacant: Annotated[bool, Meta(description="Whether this agent with a chosen identity awaits its replacement.")] = (
         False
     )
+    version: Annotated[int, Meta(description="Number of the room's changes. Only in answers for LiveKit's API.")] = 0
 
 
 class MessageResult(SendMessageResult):

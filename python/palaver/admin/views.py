@@ -126,6 +126,7 @@ def room_view(room: Room, nodes: ClusterAdminClient | None = None, prepared: Pre
         prepared=None if prepared is None else prepared_view(prepared),
         recorded=bool(recorders_of(room)),
         recorders=len(recorders_of(room)),
+        dependents=len(room.dispatcher.dependents),
         recording=requested_id(room),
         recording_problem="" if (recording := room.find_part(RecordingState)) is None else recording.problem,
         agents=[job_view(room, job) for job in jobs_of(room).values()],

@@ -36,6 +36,7 @@ from palaver.protocol.text import (
 )
 from palaver.protocol.types import (
     LIVEKIT_KIND,
+    LIVEKIT_KIND_DETAILS,
     LIVEKIT_METADATA,
     MAX_TOKEN_BYTES,
     Attributes,
@@ -250,6 +251,7 @@ class BaseJwtPayload(Struct, kw_only=True):
     diag: Raw = _NULL
     metadata: Raw = _NULL
     kind: Raw = _NULL
+    kind_details: Raw = msgspec.field(default=_NULL, name="kindDetails")
     room_config: Raw = msgspec.field(default=_NULL, name="roomConfig")
     job: Raw = _NULL
     job_id: Raw = _NULL
@@ -278,6 +280,7 @@ _call_kind: Final[Callable[[Raw], CallKind]] = msgspec.json.Decoder(CallKind).de
 _job_number: Final = msgspec.json.Decoder(Count).decode
 _worker: Final = msgspec.json.Decoder(WorkerClaim).decode
 _text: Final = msgspec.json.Decoder(str).decode
+_texts: Final = msgspec.json.Decoder(list[str]).decode
 _display_name: Final = msgspec.json.Decoder(Text).decode
 _attribute_table: Final = msgspec.json.Decoder(Attributes).decode
 _entries: Final = msgspec.json.Decoder(dict[str, Raw]).decode
@@ -348,7 +351,7 @@ def claims_of(
     # Most tokens have few optional claims, and a call for each missing one would double the time of this function.
     decided_at = None if payload.orig_iat is _NULL else _decode_optional(payload.orig_iat, _seconds)
     attributes = {} if payload.attributes is _NULL else _attributes(payload.attributes)
-    if video.agent or payload.kind is not _NULL or payload.metadata is not _NULL:
+    if video.agent or payload.kind is not _NULL or payload.kind_details is not _NULL or payload.metadata is not _NULL:
         attributes |= _livekit_attributes(payload, video)
     return Claims(
         identity=payload.sub or "",
@@ -422,11 +425,14 @@ def _attributes(claim: Raw) -> dict[str, str]:
 
 
 def _livekit_attributes(payload: BaseJwtPayload, video: VideoGrants) -> dict[str, str]:
-    """Convert LiveKit's claims `metadata` and `kind` to participant attributes."""
+    """Convert LiveKit's claims `metadata`, `kind` and `kindDetails` to participant attributes."""
     kind = "agent" if video.agent else _decode_optional(payload.kind, _text) or "standard"
     attributes = {LIVEKIT_METADATA: _decode_optional(payload.metadata, _text) or ""}
     if kind != "standard" and broken_rule(kind) is None:
         attributes[LIVEKIT_KIND] = kind
+    attributes[LIVEKIT_KIND_DETAILS] = ",".join(
+        filter(str.isascii, _decode_optional(payload.kind_details, _texts) or ())
+    )
     return {name: value for name, value in attributes.items() if value}
 
 

@@ -69,6 +69,8 @@ LIVEKIT_METADATA: Final = "lk.metadata"
 """Name of the attribute that stores LiveKit's `metadata` string of a participant or room."""
 LIVEKIT_INGRESS: Final = "ingress.ingressID"
 """Name of the attribute with the id of the LiveKit ingress through which a participant publishes."""
+LIVEKIT_KIND_DETAILS: Final = "lk.kind_details"
+"""Name of the attribute with the entries of a token's claim `kindDetails`, separated by commas."""
 LIVEKIT_KIND: Final = "lk.kind"
 """Name of the attribute that stores LiveKit's kind of participant, such as `agent` or `sip`. Missing for people."""
 

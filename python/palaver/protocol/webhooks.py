@@ -201,6 +201,8 @@ class WebhookState(Result):
     grants: dict[str, Any] = {}
     traits: dict[str, str] = {}
     producers: list[ProducerInfo] = []
+    dependents: int = 0
+    version: int = 0
 
 
 class WebhookEvent(Result):

@@ -11,7 +11,7 @@ from palaver.rooms.entry import decide_entry
 from palaver.rooms.fault_injection import FaultInjector
 from palaver.rooms.participant import Participant
 from palaver.rooms.reserved import REGISTRY
-from palaver.rooms.rights import RANK, Claims, is_moderator
+from palaver.rooms.rights import RANK, Claims, is_dependent, is_moderator
 from palaver.rooms.room import Room
 from palaver.rooms.session import SignalingSession
 from palaver.settings import LiveSettings
@@ -55,10 +55,11 @@ class Capacity:
             self.check_room_limit()
         else:
             replaced = room.find_participant(claims.identity)
+            _check_max_peers(room, claims, replaced)
             if replaced is not None and not replaced.is_unlisted:
                 return  # takes the place of that participant, so no limit applies
-            if not claims.grants.takes_no_place:
-                self._check_room_size(room, replaced is None, self.joins_audience(room, claims, publishes))
+            if not claims.grants.takes_no_place and not self.joins_audience(room, claims, publishes):
+                self._check_room_size(room)
             if replaced is not None:
                 return
         if len(self.sessions) + self.reserved_sessions >= self.settings.limits.sessions:
@@ -68,15 +69,9 @@ class Capacity:
                 raise NodeFullError("limit", rule, after_ms=FULL_RETRY_MS, retry="same", limit=limit)
             raise NodeFullError("limit", rule, limit=limit)
 
-    def _check_room_size(self, room: Room, is_additional: bool, is_unlisted: bool) -> None:
-        count, limit = len(room.participants) - len(room.dispatcher.uncounted), self.settings.limits.room_participants
-        if is_additional and room.max_peers is not None and count >= room.max_peers:
-            raise ProtocolError(
-                "room_full",
-                f"the room holds at most {room.max_peers} participants",
-                limit=ExceededLimit("maxPeers", room.max_peers),
-            )
-        if not is_unlisted and room.dispatcher.count_outside_audience >= limit:
+    def _check_room_size(self, room: Room) -> None:
+        limit = self.settings.limits.room_participants
+        if room.dispatcher.count_outside_audience >= limit:
             raise ProtocolError(
                 "room_full",
                 f"the room holds at most {limit} participants",
@@ -128,3 +123,19 @@ class Capacity:
         limit = self.settings.limits.rooms
         if len(self.rooms) + len(self.reserved) >= limit:
             raise NodeFullError("limit", f"this node holds at most {limit} rooms", limit=ExceededLimit("rooms", limit))
+
+
+def _check_max_peers(room: Room, claims: Claims, replaced: Participant | None) -> None:
+    """Raise ProtocolError room_full if a newcomer, who may replace a participant, would exceed the room's own limit."""
+    if room.max_peers is None:
+        return
+    if room.plan is not None and room.plan.ignores_dependents:
+        exempt = room.dispatcher.dependents
+        needs_place = not is_dependent(claims.grants, claims.attributes) and (
+            replaced is None or replaced.peer in exempt
+        )
+    else:
+        exempt, needs_place = room.dispatcher.uncounted, replaced is None and not claims.grants.takes_no_place
+    if needs_place and len(room.participants) - len(exempt) >= room.max_peers:
+        rule = f"the room holds at most {room.max_peers} participants"
+        raise ProtocolError("room_full", rule, limit=ExceededLimit("maxPeers", room.max_peers))

@@ -15,6 +15,7 @@ from palaver.rooms.audience import Audience, DeliveryContext
 from palaver.rooms.fault_injection import FaultInjector
 from palaver.rooms.observer import API_CALLER, EXTERNAL_ACTOR
 from palaver.rooms.participant import Participant
+from palaver.rooms.rights import is_dependent
 from palaver.rooms.session import LogEntry, RoomLog, SignalingSession
 from palaver.settings import LimitSettings
 
@@ -98,6 +99,8 @@ class EventDispatcher:
         """Peer ids by identity. Only `add` and `remove` may change the dictionary."""
         self.uncounted: set[str] = set()
         """Peer ids of the participants who take none of the room's places."""
+        self.dependents: set[str] = set()
+        """Peer ids of the participants who have joined only to serve the others. Includes `uncounted`."""
         self.message_readers = 0
         """Number of participants for whom a part needs `on_message`, so that chat messages cannot take the fast path."""
         self.disconnected: set[str] = set()
@@ -130,8 +133,10 @@ class EventDispatcher:
             self.audience.add(self, participant)
         else:
             self._add_outside_audience(participant)
-        if participant.grants.takes_no_place:
-            self.uncounted.add(peer)
+        if is_dependent(participant.grants, participant.attributes):
+            self.dependents.add(peer)
+            if participant.grants.takes_no_place:
+                self.uncounted.add(peer)
         heapq.heappush(self._ack_heap, (0, peer))
         if len(self._ack_heap) > 2 * len(self.participants):  # most entries belong to peers that have left
             self._ack_heap = [entry for entry in self._ack_heap if entry[1] in self.participants]
@@ -171,6 +176,7 @@ class EventDispatcher:
         self._auto_subscribed.pop(peer, None)
         self.disconnected.discard(peer)
         self.uncounted.discard(peer)
+        self.dependents.discard(peer)
         if self.peer_of.get(participant.identity) == peer:
             del self.peer_of[participant.identity]
 

@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.joins import JoinGrants
 from palaver.protocol.text import in_nfc
-from palaver.protocol.types import LIVEKIT_KIND, MAX_ATTRIBUTES, CallKind, Kind, Role, Source
+from palaver.protocol.types import LIVEKIT_KIND, LIVEKIT_KIND_DETAILS, MAX_ATTRIBUTES, CallKind, Kind, Role, Source
 from palaver.protocol.webhooks import SOURCES as WEBHOOK_SOURCES
 from palaver.protocol.webhooks import EventName, TrackSource, WebhookMute
 from palaver.rooms.reserved import REGISTRY, check_not_reserved
@@ -347,9 +347,19 @@ def token_identity(identity: str) -> str:
 
 def check_kind_unchanged(attributes: Mapping[str, str], changes: Mapping[str, str | None]) -> None:
     """Raise ProtocolError forbidden if changes to attributes would set, change or remove the participant's kind."""
-    if LIVEKIT_KIND in changes and changes[LIVEKIT_KIND] != attributes.get(LIVEKIT_KIND):
-        rule = f"the attribute {LIVEKIT_KIND} comes from the token, and participants cannot change it"
-        raise ProtocolError("forbidden", rule, path="$.attributes")
+    for name in LIVEKIT_KIND, LIVEKIT_KIND_DETAILS:
+        if name in changes and changes[name] != attributes.get(name):
+            rule = f"the attribute {name} comes from the token, and participants cannot change it"
+            raise ProtocolError("forbidden", rule, path="$.attributes")
+
+
+def has_dependent_kind(attributes: Mapping[str, str]) -> bool:
+    return LIVEKIT_KIND in attributes and attributes[LIVEKIT_KIND].lower() in ("agent", "egress")
+
+
+def is_dependent(grants: Grants, attributes: Mapping[str, str]) -> bool:
+    """Return whether a participant only serves the others: an agent or a recorder, by its grants or by its kind."""
+    return grants.is_service or has_dependent_kind(attributes)
 
 
 RANK: Final[dict[Role, int]] = {role: rank for rank, role in enumerate(reversed(get_args(Role)))}

@@ -48,6 +48,7 @@ from palaver.rooms.rights import (
     RoleDemotions,
     TokenCutoff,
     combine_grants,
+    is_dependent,
 )
 from palaver.rooms.room_media import RoomMedia
 from palaver.rooms.rule_values import DEFAULT_OPTIONS, PreparedRoomSettings, RoomLock, RoomOptions, Values
@@ -410,6 +411,7 @@ class Room:
 
     def _webhook_state(self, participant: Participant | None, reason: str) -> WebhookState:
         state = WebhookState(len(self.participants), self.media.count_publishers(), False, self.max_peers)
+        state.dependents, state.version = len(self.dispatcher.dependents), self.short_version
         for part in self.parts:
             part.describe_state(state)
         if self.plan is not None:
@@ -419,6 +421,7 @@ class Room:
             state.producers = [producer.info for producer in participant.producers.values()]
             if reason == "replaced" and participant.identity not in self.peer_of:
                 state.participants += 1  # the new session follows at once, and applications clean up empty rooms
+                state.dependents += is_dependent(participant.grants, participant.attributes)
         return state
 
     def _actor(self, peer: str) -> WebhookActor | None:
@@ -431,6 +434,11 @@ class Room:
         return None if peer in ("", EXTERNAL_ACTOR) else WebhookActor(peer, peer)
 
     # --- public state ---
+
+    @property
+    def short_version(self) -> int:
+        """Version in 32 bits, which counts from 0 instead of from the room's epoch."""
+        return (self.version - self.log.epoch) % 2**32
 
     def bump_version(self, participant: Participant) -> None:
         """Increment the room's version after a change to a participant, unless the others do not see the participant."""

@@ -106,6 +106,11 @@ class PreparedRoomSettings(RoomOptions, frozen=True, omit_defaults=True):
     """Default of `empty_seconds` in a room of LiveKit's clients or API. Unlike that field, it yields to the agents' setting."""
 
     @property
+    def ignores_dependents(self) -> bool:
+        """Whether agents and recorders neither count towards `max_peers` nor keep the room open, as in all LiveKit's rooms."""
+        return self.departure_seconds is not None
+
+    @property
     def closing_delay(self) -> float | None:
         """Time that the empty room stays open, in seconds. None: the node's setting."""
         return self.departure_seconds if self.empty_seconds is None else self.empty_seconds

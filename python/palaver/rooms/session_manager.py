@@ -632,10 +632,21 @@ class SessionManager:
         self, session: SignalingSession, reason: LeaveReason, by: str | None = None, cause: RemovalCause | None = None
     ) -> None:
         """End a session and remove its participant. A room that is now empty closes after a delay."""
-        room = session.room
+        room, participant = session.room, session.participant
+        was_dependent = room is not None and participant is not None and participant.peer in room.dispatcher.dependents
         self._remove_participant(session, reason, by, cause)
         if room is not None and not room.participants:
             self.close_if_empty(room)
+        elif room is not None and not was_dependent and len(room.dispatcher.dependents) == len(room.participants):
+            self._close_abandoned(room)
+
+    def _close_abandoned(self, room: Room) -> None:
+        """Schedule the end of a room with only dependents, unless a feature decides how long its own participants stay."""
+        if room.plan is None or not room.plan.ignores_dependents or self.rooms.get(room.id) is not room:
+            return
+        tokens = (participant.session.claims for participant in room.participants.values())
+        if not any(claims is not None and room.has_dispatched(claims) for claims in tokens):
+            self.room_timers.set(room, "empty", self.now() + (room.plan.closing_delay or 0.0))
 
     def kick(self, session: SignalingSession, code: int = CloseCode.KICKED, text: str = "kicked") -> None:
         """End a session for good, and close its socket."""

@@ -386,6 +386,8 @@ class WebhookState(TypedDict):
     grants: NotRequired[dict[str, Any]]
     traits: NotRequired[dict[str, str]]
     producers: NotRequired[list[ProducerInfo]]
+    dependents: NotRequired[int]
+    version: NotRequired[int]
 
 
 class WebhookDecision(TypedDict):
@@ -623,6 +625,8 @@ class RoomView(TypedDict):
     """Media nodes, most participants first."""
     recorders: NotRequired[int]
     """Number of recorders, which are among `participants`."""
+    dependents: NotRequired[int]
+    """Number of agents and recorders, which are among `participants`."""
 
 
 class MediaTransportView(TypedDict):
@@ -677,6 +681,8 @@ class ParticipantView(TypedDict):
     """Name of the participant's media node. Omitted: none yet."""
     vacant: NotRequired[bool]
     """Whether this agent with a chosen identity awaits its replacement."""
+    version: NotRequired[int]
+    """Version of the room. Only in answers for LiveKit's API."""
 
 
 class BanView(TypedDict):

@@ -50,7 +50,7 @@ FILLED = {
     models.Room: "sid name empty_timeout departure_timeout max_participants creation_time creation_time_ms metadata "
     "num_participants num_publishers active_recording enabled_codecs",
     models.ParticipantInfo: "sid identity state tracks metadata joined_at joined_at_ms name permission is_publisher kind "
-    "attributes client_protocol capabilities data_tracks",
+    "attributes client_protocol capabilities data_tracks version kind_details",
     agent_dispatch.AgentDispatch: "id agent_name room metadata state restart_policy",
     agent_dispatch.AgentDispatchState: "jobs",
     egress.EgressInfo: "egress_id room_id room_name source_type status started_at ended_at updated_at room_composite "
@@ -136,7 +136,9 @@ def collect_webhooks() -> list[webhook.WebhookEvent]:
     opened.decide(setting_values({"lk.metadata": "roses"}, RoomOptions(max_peers=9)), "", "")
     client = cluster.connect_at("a")
     claims = {"iat": 1_700_000_000, "nbf": 0, "exp": 1_700_003_600, "attributes": {LIVEKIT_INGRESS: "IN_1"}}
-    token = make_token(KEY_ID, SECRET, "stage", "room", kind="ingress", metadata="{}", **claims)
+    token = make_token(
+        KEY_ID, SECRET, "stage", "room", kind="ingress", kindDetails=["forwarded"], metadata="{}", **claims
+    )
     client.join(token=token, name="Stage", traits={"lk.protocol": "1", "lk.capabilities": "1"})
     client.call("createProducer", id="DTR_1_0123456789ab", transport="t", kind="data", source="data")
     client.call("createProducer", id="mic", transport="t", kind="audio", source="microphone")

@@ -27,7 +27,7 @@ SUPPORTED = {
     ),
     "ParticipantInfo": (
         "sid identity state tracks metadata joined_at joined_at_ms name version permission is_publisher kind "
-        "attributes disconnect_reason data_tracks client_protocol capabilities"
+        "kind_details attributes disconnect_reason data_tracks client_protocol capabilities"
     ),
     "TrackInfo": (
         "sid type name muted width height simulcast disable_dtx source layers mime_type mid codecs stereo disable_red "
@@ -115,7 +115,7 @@ DIFFERENT = {
     "JoinResponse": "alternative_url client_configuration sif_trailer",
     "Room": "enabled_codecs empty_timeout departure_timeout turn_password version",
     "Codec": "fmtp_line",
-    "ParticipantInfo": "region kind_details",
+    "ParticipantInfo": "region",
     "TrackInfo": "version",
     "VideoLayer": "ssrc repair_ssrc",
     "SimulcastCodecInfo": "sdp_cid",

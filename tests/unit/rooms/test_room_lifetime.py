@@ -166,3 +166,29 @@ def test_room_that_has_ended_on_one_side_of_a_partition_can_still_reopen() -> No
     cluster.advance(10)
     assert not cluster.nodes[outsider].plane.sessions.rooms
     cluster.enter_at(outsider, "host")
+
+
+@pytest.mark.parametrize("is_livekit", [True, False])
+def test_agents_take_no_place_only_in_livekits_rooms(is_livekit: bool) -> None:
+    stage = Stage()
+    stage.enter("ada", role="owner", dataPackets=is_livekit).call("updateRoom", maxPeers=1)
+    with nullcontext() if is_livekit else pytest.raises(Refusal, match="room_full"):
+        bot = stage.enter_with("bot", agent=True)
+        assert bot.is_open
+    for identity in "bob", "bot":  # a person gains no place by replacing an agent
+        with pytest.raises(Refusal, match="room_full"):
+            stage.enter(identity)
+
+
+@pytest.mark.parametrize("grant", ["agent", "recorder", "hidden"])
+@pytest.mark.parametrize("is_livekit", [True, False])
+def test_agents_and_recorders_do_not_keep_an_abandoned_livekit_room_open(is_livekit: bool, grant: str) -> None:
+    stage = Stage()
+    ada, bot = stage.enter("ada", dataPackets=is_livekit), stage.enter_with("bot", **{grant: True})
+    ada.call("leave")
+    stage.advance(19)
+    stage.enter("ada").call("leave")
+    stage.advance(19)
+    assert bot.is_open
+    stage.advance(2)
+    assert bot.is_open == bool(stage.plane.sessions.rooms) == (grant == "hidden" or not is_livekit)

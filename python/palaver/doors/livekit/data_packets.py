@@ -284,7 +284,9 @@ def _recipients(room: Room, packet: DataPacket) -> Collection[str]:
 
 def _is_agent(participant: Participant) -> bool:
     claims = participant.session.claims
-    return participant.grants.agent or (claims is not None and claims.attributes.get(LIVEKIT_KIND) == "agent")
+    return participant.grants.agent or (
+        claims is not None and claims.attributes.get(LIVEKIT_KIND, "").lower() == "agent"
+    )
 
 
 def _name_sender(packet: DataPacket, sender: Participant) -> None:

@@ -203,7 +203,7 @@ class RoomService:
         try:
             while cursor is not None:
                 query = {"limit": str(MAX_PAGE), "cursor": cursor}
-                page = await self._call("listParticipants", ParticipantPage, room=request.room, query=query)
+                page = await self._list(request.room, query)
                 participants += [view for view in page.participants if _may_see(claims, view)]
                 cursor = page.cursor
         except TwirpError as error:
@@ -307,8 +307,12 @@ class RoomService:
 
     # --- admin API ---
 
+    async def _list(self, room: str, query: Mapping[str, str]) -> ParticipantPage:
+        arguments = {FOR_LIVEKIT: "true"}
+        return await self._call("listParticipants", ParticipantPage, room=room, query=query, door_arguments=arguments)
+
     async def _find(self, room: str, identity: str) -> ParticipantView:
-        page = await self._call("listParticipants", ParticipantPage, room=room, query={"identity": identity})
+        page = await self._list(room, {"identity": identity})
         if not identity or not page.participants:
             raise TwirpError("not_found", NOT_IN_ROOM)
         return page.participants[0]
@@ -393,7 +397,7 @@ def describe_room(view: RoomView) -> Room:
         name=view.id,
         metadata=view.attributes.get(LIVEKIT_METADATA, ""),
         max_participants=as_uint32(view.max_peers or 0),
-        num_participants=view.participants,
+        num_participants=view.participants - (view.dependents or view.recorders),  # release 0.7 only counts recorders
         num_publishers=view.publishers,
         empty_timeout=as_uint32(WAIT_SECONDS if view.wait_s is None else view.wait_s),
         departure_timeout=as_uint32(view.empty_s or 0),
@@ -411,6 +415,7 @@ def describe_participant(view: ParticipantView) -> ParticipantInfo:
         identity=view.identity,
         name=view.name,
         state=ParticipantInfo.ACTIVE,
+        version=view.version,
         tracks=tracks,
         data_tracks=describe_data_tracks(view.producers),
         is_publisher=bool(view.producers),

@@ -30,7 +30,8 @@ from palaver.doors.livekit.ids import participant_sid, room_sid
 from palaver.doors.livekit.track import LIVEKIT_SOURCES, Track, TrackDetails
 from palaver.protocol import events
 from palaver.protocol.methods.session import JoinResult, PeerInfo
-from palaver.protocol.types import LIVEKIT_KIND, LIVEKIT_METADATA, MediaLoss, layer_sizes
+from palaver.protocol.types import LIVEKIT_KIND, LIVEKIT_KIND_DETAILS, LIVEKIT_METADATA, MediaLoss, layer_sizes
+from palaver.rooms.rights import has_dependent_kind
 
 SPEAKING_LEVEL: Final = 0.5
 """Audio level reported for every active speaker if the room's media node measures no levels, from 0 to 1."""
@@ -44,6 +45,7 @@ CAPABILITIES_TRAIT: Final = "lk.capabilities"
 """Name of the trait with the numbers of a client's `capabilities`, separated by commas."""
 MAX_CAPABILITIES: Final = 10
 """Maximum number of capabilities of a client. More would not fit into a trait."""
+KIND_DETAILS: Final = dict(ParticipantInfo.KindDetail.items())
 DISCONNECT_REASONS: Final[Mapping[tuple[str, MediaLoss | None], DisconnectReason]] = {
     ("left", None): DisconnectReason.CLIENT_INITIATED,
     ("left", "node"): DisconnectReason.MEDIA_FAILURE,
@@ -97,8 +99,8 @@ class RoomView:
         )
         self.room.creation_time, self.room.creation_time_ms = joined.room.epoch // 10**6, joined.room.epoch // 1000
         self.room.max_participants = as_uint32(joined.room.max_peers or 0)
-        self._unseen = (joined.room.audience or 0) - you.unlisted - self.grants.get("hidden", False)
-        """Number of participants whom the room counts, minus those in `participants`. Hidden participants do not count."""
+        self._unseen = (joined.room.audience or 0) - you.unlisted
+        """Number of participants whom the room counts, minus those in `participants`. Hidden others do not count."""
         self.recount()
         self.last_version = first_version - 1
         self._speakers: list[str] = []
@@ -111,7 +113,12 @@ class RoomView:
     def recount(self) -> bool:
         """Update the room's numbers of participants and publishers. Return whether one of them has changed."""
         before = self.room.num_participants, self.room.num_publishers
-        self.room.num_participants = max(0, len(self.participants) + self._unseen)
+        dependents = sum(
+            has_dependent_kind(info.attributes)
+            or (self.grants if peer == self.own_peer else info.grants).get("recorder", False)
+            for peer, info in self.participants.items()
+        )
+        self.room.num_participants = max(0, len(self.participants) - dependents + self._unseen)
         self.room.num_publishers = len({track.peer for track in self.tracks.values()})
         return before != (self.room.num_participants, self.room.num_publishers)
 
@@ -295,7 +302,7 @@ class RoomView:
                     self._may_observers_chat = not self._may_observers_chat
                     yield self.update(self.participants)
             case events.AudienceSize():
-                self._unseen = event.size + event.listed - len(self.participants)
+                self._unseen = event.size + event.listed + self.grants.get("hidden", False) - len(self.participants)
                 yield self.room_update()
             case events.RecordingStarted() | events.RecordingEnded():
                 self.room.active_recording = isinstance(event, events.RecordingStarted)
@@ -327,12 +334,14 @@ def disconnect_reason(reason: str, media_loss: MediaLoss | None) -> DisconnectRe
 
 
 def profile_of(attributes: Mapping[str, str]) -> dict[str, Any]:
-    """Split a participant's attributes into the fields `metadata`, `kind` and `attributes` of a ParticipantInfo."""
+    """Split a participant's attributes into `metadata`, `kind`, `kind_details` and `attributes` of a ParticipantInfo."""
     others = dict(attributes)
     metadata, kind = others.pop(LIVEKIT_METADATA, ""), others.pop(LIVEKIT_KIND, "").upper()
     is_known = kind in ParticipantInfo.Kind.keys()  # noqa: SIM118 — an EnumTypeWrapper, not a dictionary
+    details = others.pop(LIVEKIT_KIND_DETAILS, "").upper().split(",")
     return {
         "metadata": metadata,
+        "kind_details": [KIND_DETAILS[name] for name in details if name in KIND_DETAILS],
         "attributes": others,
         "kind": ParticipantInfo.Kind.Value(kind) if is_known else ParticipantInfo.STANDARD,
     }

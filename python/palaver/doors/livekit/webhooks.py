@@ -85,6 +85,7 @@ def _room(event: WebhookEvent) -> Room:
         locked=False,
         producers=0,
         participants=state.participants,
+        dependents=state.dependents,
         publishers=state.publishers,
         attributes={LIVEKIT_METADATA: event.room.metadata},
         max_peers=state.max_peers,
@@ -110,6 +111,7 @@ def _participant(participant: WebhookParticipant, event: WebhookEvent) -> Partic
         producers=state.producers,
         grants=state.grants,
         traits=state.traits,
+        version=state.version,
     )
     info = describe_participant(view)
     if not state.grants:  # an event of release 0.3.0, for which the defaults would claim too much

@@ -16,7 +16,7 @@ from palaver.protocol.types import LIVEKIT_KIND
 from palaver.rooms.observer import LeaveReason, RemovalCause
 from palaver.rooms.participant import Participant
 from palaver.rooms.parts import RoomCopy, RoomPart
-from palaver.rooms.rights import Claims
+from palaver.rooms.rights import Claims, is_dependent
 from palaver.rooms.room import Room
 
 ROOM_AGENT: Final = "livekit-room"
@@ -286,13 +286,12 @@ def release_job(room: Room, job: Job, number: int) -> None:
 
 def is_agent(participant: Participant) -> bool:
     """Return whether a participant is an agent: of a job, or with a token of its own, such as an avatar."""
-    return participant.grants.agent or participant.attributes.get(LIVEKIT_KIND) == "agent"
+    return participant.grants.agent or participant.attributes.get(LIVEKIT_KIND, "").lower() == "agent"
 
 
 def is_caller(participant: Participant) -> bool:
     """Return whether agents serve a participant. Agents, avatars, recorders and hidden participants are no callers."""
-    is_recorder = participant.grants.recorder or participant.attributes.get(LIVEKIT_KIND) == "egress"
-    return not (is_agent(participant) or is_recorder or participant.hidden)
+    return not (is_dependent(participant.grants, participant.attributes) or participant.hidden)
 
 
 def has_callers(room: Room) -> bool:
