@@ -117,7 +117,7 @@ class TransportHandler:
 
     def _offer_to_peer(self, room: Room, participant: Participant, params: SdpOffer) -> RelayDeliveryResult:
         other = self._target_peer(room, participant, params.to)
-        require_media(params.sdp, participant.transport_rights)
+        require_media(params.sdp, participant.media_rights)
         connection = self._peer_connection(room, participant, other, params.transport)
         outcome = connection.offer(participant.peer, other.peer, params.generation)
         if outcome != "repeat":
@@ -247,7 +247,7 @@ class TransportHandler:
             raise ProtocolError("wrong_state", "there is no open offer from that peer to answer")
         if connection.filtered is not None and connection.filtered.rights == NO_MEDIA:
             # The other side was offered no media.
-            require_media(params.sdp, participant.transport_rights)
+            require_media(params.sdp, participant.media_rights)
         if connection.answer(participant.peer, other.peer, params.generation):
             room.negotiation.send_answer(connection, participant, other, params.sdp)
         return EMPTY
