@@ -80,6 +80,7 @@ export interface TokenOptions extends Grants, Pick<Claims, "name" | "role" | "at
     seconds?: number | undefined;
     metadata?: string | undefined;
     kind?: string | undefined;
+    kindDetails?: readonly string[] | undefined;
     call?: "node" | "p2p" | undefined;
     roomConfig?: {
         maxParticipants?: number | undefined;

@@ -241,6 +241,7 @@ const SHAPE = {
     role: new Set(["owner", "moderator", "presenter", "participant", "observer"]),
     call: new Set(["node", "p2p"]),
     attributes: { "*": TEXT },
+    kindDetails: [TEXT],
     video: unchecked([...GRANTS.values(), "room", "ingressAdmin", "destinationRoom"]),
     roomConfig: {
         maxParticipants: COUNT,
