@@ -682,7 +682,7 @@ class ParticipantView(TypedDict):
     vacant: NotRequired[bool]
     """Whether this agent with a chosen identity awaits its replacement."""
     version: NotRequired[int]
-    """Version of the room. Only in answers for LiveKit's API."""
+    """Number of the room's changes. Only in answers for LiveKit's API."""
 
 
 class BanView(TypedDict):

@@ -62,8 +62,8 @@ from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.agent import MAX_ERROR, AgentReportParams, JobOfferStatus
 from palaver.protocol.methods.conversation import UpdatePeer, UpdatePeerResult
 from palaver.protocol.methods.session import Empty, Join
-from palaver.protocol.types import MAX_WIDE_NAME
 from palaver.protocol.text import name_violation
+from palaver.protocol.types import MAX_WIDE_NAME
 from palaver.rooms.reserved import REGISTRY
 from palaver.rooms.rights import WorkerClaim
 from palaver.signaling.plane import SignalingPlane
