@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import sys
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
+from pathlib import Path
 from typing import Any
 
 import aiohttp
@@ -18,8 +20,10 @@ from harness.livekit.client import python_client
 from harness.livekit.raw_client import joined, receive, send
 from harness.livekit.scenarios import livekit_url
 from harness.livekit.server_sdks import http_url
+from harness.processes.cluster import open_room_at, process_cluster
 from harness.processes.node import RunningNode, running_node
 from harness.processes.settings import KEY_ID, SECRET
+from harness.releases.earlier_release import RELEASE_0_7, earlier_python, missing_history
 from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import connect
 from palaver.features.agents.jobs import Job, jobs_of
@@ -312,3 +316,39 @@ async def test_livekit_agent_job_fails_if_the_room_refuses_the_chosen_profile(
         await worker.send(availability=agent.AvailabilityResponse(job_id=job.id, available=True, **answer))
         await wait_until(lambda: list_jobs(node)[0].error)
         assert cause in list_jobs(node)[0].error
+
+
+BESIDE_0_7 = [
+    pytest.mark.release,
+    pytest.mark.default_timeouts,
+    pytest.mark.skipif(bool(missing_history()), reason=missing_history() or ""),
+]
+
+
+@pytest.mark.timeout(900)  # the first run builds the earlier release
+@pytest.mark.parametrize("outdated", ["", *(pytest.param(name, marks=BESIDE_0_7) for name in ("owner", "entry"))])
+async def test_livekit_agent_keeps_its_identity_through_the_loss_of_the_owner_and_of_its_process(
+    tmp_path: Path, outdated: str
+) -> None:
+    """The identity is the job's id if a node of release 0.7 serves the worker or owns the room."""
+    with process_cluster(tmp_path, "", "--set", "doors.livekit=true", "--set", "agents.silent_seconds=60") as cluster:
+        entry, owner = (
+            cluster.start(name, python=earlier_python(RELEASE_0_7) if name == outdated else sys.executable)
+            for name in ("entry", "owner")
+        )
+        node, room = entry.running, await asyncio.to_thread(open_room_at, owner)
+        async with connect(node.url, make_token(KEY_ID, SECRET, "alice", room, roomConfig=CONFIG)) as alice:
+            await alice.join(room)
+            async with running_worker(node) as worker:
+                assignment = await worker.accept(participant_identity="scribe")
+                async with joined(node, assignment.token) as process:
+                    first = (await receive(process, "join")).join.participant
+            assert first.identity == (assignment.job.dispatch_id if outdated else "scribe")
+            owner.running.kill()
+            await wait_until(lambda: room in entry.rooms(), "the other node has taken over")
+            async with (
+                running_worker(node) as worker,
+                joined(node, (await worker.accept(participant_identity="other")).token) as process,
+            ):
+                second = (await receive(process, "join")).join.participant
+            assert (second.sid, second.identity) == (first.sid, first.identity)
