@@ -194,6 +194,7 @@ class SignalingPlane:
             check_creation=self.prepared.check_creation,
             ends=self.ends,
             forwarding=forwarding,
+            wide_names=settings.doors.livekit,
         )
         auth.check_entry = joins.check_entry
         self.administration.features = joins.features

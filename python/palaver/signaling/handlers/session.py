@@ -133,6 +133,8 @@ class SessionHandler:
     """Function that raises ProtocolError not_found for a room that the join may not create."""
     ends: SessionEnds
     forwarding: ClientForwarder | None = None
+    wide_names: bool = False
+    """Whether room names may be wide (protocol/text.py). Features decide who may open such a room."""
     features: list[SignalingFeature] = field(default_factory=list, init=False)
     join_options: dict[str, Callable[[Room, Participant], None]] = field(default_factory=dict, init=False)
     """`SignalingFeature.join_options` of all features."""
@@ -157,7 +159,7 @@ class SessionHandler:
         All checks precede the first change, so a rejected join changes nothing, not even the session's token.
         """
         session = message.caller.session
-        is_wide = self.settings.tree.doors.livekit and not params.room.startswith(REGISTRY)
+        is_wide = self.wide_names and not params.room.startswith(REGISTRY)
         check_name(params.room, "$.room", is_wide=is_wide)
         if isinstance(claims := self.auth.claims_of(message, params.token), Wait):
             return claims
