@@ -72,6 +72,8 @@ class PipeSilent:
     """Pipe whose receiving end has heard nothing from the sending end for some seconds."""
 
     pipe: Final[int]
+    has_recovered: Final[bool]
+    """Whether the event reports the end of the silence instead of its beginning."""
 
 @final
 class PipeClosed:

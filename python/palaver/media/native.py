@@ -368,19 +368,26 @@ class AsyncEngineWrapper:
                 self._handle_crash(event.shard, event.reason)
             case SpeakersChanged(speakers=speakers):
                 self._report_speakers(event.room, event.shard, {name: 10 ** (dbov / 20) for name, dbov in speakers})
-            case PipeSilent():
+            case PipeSilent() | PipeClosed():
                 if (room := self.pipes.room_of(event.pipe)) is not None:
-                    self._events.pipe_silent(room, event.pipe)
-            case PipeClosed():
-                if (room := self.pipes.room_of(event.pipe)) is not None:
-                    self.pipes.close(event.pipe)
-                    self._events.pipe_lost(room, event.pipe)
+                    self._dispatch_pipe_event(room, event)
             case RemoteBackpressure():
                 sender = msgspec.msgpack.decode(event.remote_sender, type=SfuTransportId)
                 self._events.data_backpressure(sender.room, sender, event.penalty)
             case _:
                 if (connection := self._peers.get(event.peer)) is not None:  # otherwise it was closed meanwhile
                     self._dispatch_peer_event(connection, event)
+
+    def _dispatch_pipe_event(self, room: str, event: PipeSilent | PipeClosed) -> None:
+        match event:
+            case PipeSilent(has_recovered=True):
+                # A replacement loses no frame, and makes an owner of any release forget the silence.
+                self._events.pipe_lost(room, event.pipe)
+            case PipeSilent():
+                self._events.pipe_silent(room, event.pipe)
+            case PipeClosed():
+                self.pipes.close(event.pipe)
+                self._events.pipe_lost(room, event.pipe)
 
     def _dispatch_peer_event(self, connection: NativeConnection, event: _PeerEvent) -> None:
         handle = connection.handle

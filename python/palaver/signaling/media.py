@@ -796,6 +796,7 @@ class MediaEventHandler:
         """Move participants away from one end of a silent pipe, unless the pipe is closed within the link timeout.
 
         If one of the two nodes has failed, its link closes meanwhile, and only its own participants have to move.
+        A pipe that recovers meanwhile is replaced by `pipe_lost`, and nobody moves.
         """
         if (open_room := self.sessions.rooms.get(room)) is not None:
             when = self.sessions.now() + self.streams.settings.tree.cluster.link_timeout_seconds

@@ -186,7 +186,10 @@ class MediaEventListener(Protocol):
         """Report that the receiving end of a pipe gets no datagrams from the sending end, not even keepalives."""
 
     def pipe_lost(self, room: str, pipe: int) -> None:
-        """Report that the node has closed its end of a pipe: the pipe was replaced or abandoned, or the engine has crashed."""
+        """Report a pipe that the owner must replace if the room still needs it.
+
+        Either the node has closed its end, or the pipe works again after `pipe_silent` and carries media until its replacement.
+        """
 
     def data_backpressure(self, room: str, sender: SfuTransportId, penalty: int) -> None:
         """Report that the receivers of a message from a client of another node are slow or many. See `throttle_data`."""

@@ -26,7 +26,7 @@ event_classes! {
     RequestRefused { request: u64, reason: Option<String> }
     EngineRestarted { shard: usize, reason: String }
     SpeakersChanged { shard: usize, room: String, speakers: Vec<(String, i8)> }
-    PipeSilent { pipe: PipeId }
+    PipeSilent { pipe: PipeId, has_recovered: bool }
     PipeClosed { pipe: PipeId }
     RemoteBackpressure { remote_sender: Vec<u8>, penalty: u64 }
     StateChanged { peer: PeerId, state: &'static str }
@@ -64,7 +64,8 @@ fn sfu_event_to_python(py: Python<'_>, shard: usize, event: Event) -> PyResult<P
         }
         Event::Broken(peer, reason) => InvalidInput { peer, reason }.into_py_any(py),
         Event::Speakers(room, speakers) => SpeakersChanged { shard, room, speakers }.into_py_any(py),
-        Event::PipeSilent(pipe) => PipeSilent { pipe }.into_py_any(py),
+        Event::PipeSilent(pipe) => PipeSilent { pipe, has_recovered: false }.into_py_any(py),
+        Event::PipeRecovered(pipe) => PipeSilent { pipe, has_recovered: true }.into_py_any(py),
         Event::PipeClosed(pipe) => PipeClosed { pipe }.into_py_any(py),
         Event::Channel(peer, label, is_open) => ChannelChanged { peer, label, is_open }.into_py_any(py),
         Event::ChannelBroken(peer, label, reason) => ChannelBroken { peer, label, reason }.into_py_any(py),

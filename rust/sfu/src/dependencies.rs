@@ -96,6 +96,14 @@ impl DependencyDescriptor {
         u16::from_be_bytes([self.bytes[1], self.bytes[2]])
     }
 
+    pub(crate) fn shift_frame_number(&mut self, offset: u16) {
+        [self.bytes[1], self.bytes[2]] = self.frame_number().wrapping_add(offset).to_be_bytes();
+    }
+
+    pub(crate) fn starts_frame(&self) -> bool {
+        self.bytes[0] & 0x80 != 0
+    }
+
     /// Append the descriptor with another frame number to `out`, as a header extension with a two-byte header (RFC 8285 § 4.3).
     ///
     /// Every packet names the decode targets that the subscriber receives, so that no change is lost (appendix A.4).

@@ -1,6 +1,8 @@
 //! Payload descriptors of VP8 (RFC 7741 § 4.2) and VP9 (RFC 9628 § 4.2): frame and layers of a packet, and the counters that the
 //! node rewrites for each receiver.
 
+use str0m::format::Codec;
+
 const EXTENDED: u8 = 0x80;
 const STARTS_PARTITION: u8 = 0x10;
 const PARTITION: u8 = 0x07;
@@ -73,6 +75,15 @@ pub(crate) struct PayloadPatch {
 }
 
 impl PayloadDescriptor {
+    /// Parse the descriptor of a packet. Return None if it is malformed, or if the codec has none.
+    pub(crate) fn parse(codec: Codec, payload: &[u8]) -> Option<Self> {
+        match codec {
+            Codec::Vp8 => Self::vp8(payload),
+            Codec::Vp9 => Self::vp9(payload),
+            _ => None,
+        }
+    }
+
     /// Parse the descriptor of a VP8 packet. Return None if it is malformed.
     pub(crate) fn vp8(payload: &[u8]) -> Option<Self> {
         let mut bytes = payload.iter().copied();
@@ -140,6 +151,21 @@ impl PayloadDescriptor {
 
     fn picture_end(&self) -> u8 {
         self.picture_at + u8::from(self.picture.is_some()) + u8::from(self.has_long_id)
+    }
+
+    fn picture_plus(&self, offset: u16) -> Option<u16> {
+        self.picture.map(|id| id.wrapping_add(offset) & if self.has_long_id { 0x7fff } else { 0x7f })
+    }
+
+    /// Return whether the packet begins the picture whose id directly follows that of `previous`.
+    pub(crate) fn begins_picture_after(&self, previous: &Self) -> bool {
+        self.begins_picture && self.picture.is_some() && self.picture == previous.picture_plus(1)
+    }
+
+    /// Add offsets to the picture id and TL0PICIDX, here and in the payload that the descriptor was parsed from.
+    pub(crate) fn shift(&mut self, pictures: u16, bases: u8, payload: &mut [u8]) {
+        (self.picture, self.base) = (self.picture_plus(pictures), self.base.map(|base| base.wrapping_add(bases)));
+        self.renumber(self.picture.unwrap_or(0), self.base.unwrap_or(0)).apply(payload);
     }
 
     /// Return the patch that replaces the picture id and TL0PICIDX.

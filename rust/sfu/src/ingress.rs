@@ -3,6 +3,7 @@
 //! str0m assigns packets to streams, decrypts them, and writes transport-wide feedback and receiver reports. Its own repair is turned off,
 //! because it needs RTX, reaches back only 100 packets, and hides repaired losses from the sender. None of that is configurable.
 
+mod frame_boundary;
 mod late_packet;
 mod repair_buffer;
 mod uplink_estimator;
@@ -10,27 +11,44 @@ mod uplink_estimator;
 use std::time::{Duration, Instant};
 
 use str0m::Rtc;
-use str0m::media::Mid;
+use str0m::media::{Mid, Rids};
 use str0m::rtp::rtcp::SenderInfo;
 use str0m::rtp::{RtpPacket, Ssrc};
 
+use self::frame_boundary::FrameBoundary;
 use self::late_packet::LatePacket;
 use self::repair_buffer::{Arrival, PacketCounts, RepairBuffer};
 use self::uplink_estimator::UplinkEstimator;
 use crate::keys::KeySlot;
-use crate::packet::{IncomingPacket, rtp_ssrc};
+use crate::packet::{IncomingPacket, RtpFields, rtp_ssrc};
+use crate::pipe_format::MAX_LAYERS;
 use crate::rtcp;
+use crate::rtp_rewriter::REORDER_WINDOW;
 use crate::section_terms::ConnectionTerms;
 use crate::srtp::{SrtcpEditor, SrtpDecryptor};
 use crate::working_set::WorkingSet;
 
-/// Receiver of a peer's RTP. The caller passes each RTP datagram to str0m and then to `receive`, and calls `poll` at `deadline`.
+/// Silence of a layer after which one of its earlier SSRCs is accepted again.
+const RETURN_AFTER: Duration = Duration::from_millis(500);
+/// Time after a change of SSRC in which retransmissions for the old one are expected.
+const LATE_RTX_TIME: Duration = Duration::from_secs(2);
+/// Maximum number of replaced SSRCs that are remembered for a peer, and searched for each packet.
+const MAX_REPLACED: usize = 16;
+
+/// Section of a stream, and the position of its simulcast layer in the SDP.
+type LayerId = (Mid, usize);
+
+/// Receiver of a peer's RTP. Unless an RTP datagram `is_outdated`, the caller passes it to str0m and then to `receive`. The caller must
+/// call `poll` at `deadline`.
 pub(crate) struct Ingress {
     pub(crate) terms: ConnectionTerms,
     pub(crate) deadline: Option<Instant>,
     /// Round-trip time by RTCP, or zero if it is unknown.
     pub(crate) round_trip: Duration,
+    /// Current stream of each layer.
     streams: Vec<IncomingStream>,
+    /// Earlier streams, newest first.
+    replaced: Vec<ReplacedStream>,
     keys: KeySlot,
     /// Ciphers that only a link with retransmissions or loss needs.
     decryptor: Option<Box<SrtpDecryptor>>,
@@ -40,9 +58,20 @@ pub(crate) struct Ingress {
     estimate: Option<f64>,
 }
 
+/// Stream whose layer has continued with another SSRC.
+struct ReplacedStream {
+    ssrc: Ssrc,
+    rtx: Option<(Ssrc, u64)>,
+    newest: Option<u64>,
+    layer: LayerId,
+    replaced_at: Instant,
+}
+
 struct IncomingStream {
     ssrc: Ssrc,
-    mid: Mid,
+    layer: LayerId,
+    last_packet: Instant,
+    boundary: FrameBoundary,
     has_remb: bool,
     /// Payload type of audio with redundant copies.
     red: Option<u8>,
@@ -75,12 +104,39 @@ impl Ingress {
             deadline: None,
             round_trip: Duration::ZERO,
             streams: Vec::new(),
+            replaced: Vec::new(),
             keys,
             decryptor: None,
             report_editor: None,
             estimator: None,
             estimate: None,
         }
+    }
+
+    /// Return whether a datagram is a late packet or retransmission of a replaced stream. The caller must have excluded RTCP.
+    ///
+    /// str0m would revive that stream, or take the retransmitted sequence number for one of the new stream and discard all lower ones.
+    pub(crate) fn is_outdated(&mut self, datagram: &[u8], rtc: &Rtc, now: Instant) -> bool {
+        let Some((latest, sender)) = self.replaced.first().zip(rtp_ssrc(datagram)) else { return false };
+        if let Some(old) = self.replaced.iter().find(|old| old.ssrc == sender) {
+            return self.streams.iter().any(|new| new.layer == old.layer && now < new.last_packet + RETURN_AFTER);
+        }
+        let may_be_late_rtx = now < latest.replaced_at + LATE_RTX_TIME
+            && rtc.codec_config().iter().any(|format| format.resend() == Some((datagram[1] & 0x7f).into()));
+        // A sender may keep its SSRC for RTX, or may not have used that SSRC before, so only the content tells the streams apart.
+        may_be_late_rtx
+            && self.original_number(datagram, sender).is_some_and(|number| {
+                let is_near = |newest: u64| extend(number, newest).abs_diff(newest) < REORDER_WINDOW;
+                self.replaced.iter().any(|old| old.newest.is_some_and(is_near))
+                    && self.streams.iter().all(|stream| stream.find_missing(number).is_none())
+            })
+    }
+
+    /// Return the sequence number that an RTX packet repeats, if the packet may belong to a replaced stream.
+    fn original_number(&mut self, datagram: &[u8], sender: Ssrc) -> Option<u16> {
+        let rtx = self.replaced.iter().filter_map(|old| old.rtx).find(|&(ssrc, _)| ssrc == sender);
+        let seq = extend_rtx(rtx, sender, u16::from_be_bytes([datagram[2], datagram[3]]));
+        LatePacket::decrypt(datagram, seq, decryptor(&mut self.decryptor, &self.keys)?)?.take_original_number()
     }
 
     /// Process an RTP datagram and the packet that str0m has made of it, if any. Append the packets that can be forwarded to `ready`.
@@ -95,7 +151,12 @@ impl Ingress {
         let (sender, number) = (rtp_ssrc(datagram)?, u16::from_be_bytes([datagram[2], datagram[3]]));
         let (index, packet) = match decrypted {
             Some(packet) => {
-                let index = self.position(packet.header.ssrc).or_else(|| self.add_stream(packet.header.ssrc, rtc))?;
+                let index = match self.position(packet.header.ssrc) {
+                    Some(index) => index,
+                    // An SSRC for RTX that the SDP names without its group looks like a new sender.
+                    None if *packet.header.payload_type != datagram[1] & 0x7f => return None,
+                    None => self.add_stream(&packet, rtc, now)?,
+                };
                 let stream = &mut self.streams[index];
                 stream.record_authentic(sender, number);
                 stream.report = packet.last_sender_info;
@@ -109,15 +170,16 @@ impl Ingress {
             None => self.recover(datagram, sender, number, rtc, now)?,
         };
         let stream = &mut self.streams[index];
+        stream.buffer.round_trip = self.round_trip;
         let arrival = Arrival {
             seq: packet.fields.seq,
             is_rtx: sender != stream.ssrc,
             has_rtx: stream.rtx.is_some(),
             repeats_previous: stream.red == Some(*packet.pt) && matches!(*packet.fields.payload, [0x80..=0xff, ..]),
-            round_trip: self.round_trip,
         };
-        if stream.buffer.is_video && packet.fields.marker && !packet.fields.has_congestion_control {
-            stream.buffer.pacer.record_frame(now);
+        stream.last_packet = now;
+        if stream.buffer.is_video {
+            stream.examine_video(&packet, rtc, ready, now);
         }
         stream.buffer.push(packet, arrival, ready, now);
         self.deadline = self.deadline.into_iter().chain(stream.buffer.deadline).min();
@@ -128,21 +190,36 @@ impl Ingress {
         self.streams.iter().position(|stream| stream.ssrc == ssrc)
     }
 
+    /// Return the section of an incoming stream, the position of its simulcast layer in the SDP, and the number of layers there.
+    pub(crate) fn locate_stream(&self, ssrc: Ssrc, rtc: &mut Rtc) -> Option<(Mid, usize, usize)> {
+        let (mid, rid) = rtc.direct_api().stream_rx(&ssrc).map(|stream| (stream.mid(), stream.rid()))?;
+        let (position, count) = match (rtc.media(mid)?.rids_rx(), self.terms.get(mid)) {
+            (Rids::Specific(rids), _) => (rids.iter().position(|&other| Some(other) == rid), rids.len()),
+            (_, Some(terms)) => (terms.layers.iter().position(|&other| other == ssrc), terms.layers.len()),
+            _ => (None, 1),
+        };
+        Some((mid, position.filter(|&position| position < MAX_LAYERS).unwrap_or(0), count))
+    }
+
     /// Add a stream at its first packet, and remove the streams that str0m has dropped. Return the new stream's position.
-    fn add_stream(&mut self, ssrc: Ssrc, rtc: &mut Rtc) -> Option<usize> {
+    fn add_stream(&mut self, first: &RtpPacket, rtc: &mut Rtc, now: Instant) -> Option<usize> {
+        let ssrc = first.header.ssrc;
+        let (mid, layer, _) = self.locate_stream(ssrc, rtc)?;
+        self.replaced.retain(|old| old.ssrc != ssrc);
+        let replaced = self.retire_stream((mid, layer), first, rtc, now);
         let mut api = rtc.direct_api();
         self.streams.retain(|stream| api.stream_rx(&stream.ssrc).is_some());
-        let stream = api.stream_rx(&ssrc)?;
-        stream.suppress_nack(true);
-        let mid = stream.mid();
+        api.stream_rx(&ssrc)?.suppress_nack(true);
         let (is_video, terms) = (rtc.media(mid)?.kind().is_video(), self.terms.get(mid));
         self.streams.reserve_exact(1);
         self.streams.push(IncomingStream {
             ssrc,
-            mid,
+            layer: (mid, layer),
+            last_packet: now,
+            boundary: FrameBoundary::default(),
             has_remb: is_video && terms.is_some_and(|terms| terms.has_remb),
             red: rtc.codec_config().iter().find_map(|format| format.red()).filter(|_| !is_video).map(|pt| *pt),
-            rtx: None,
+            rtx: replaced.and_then(|stream| stream.rtx),
             report: None,
             buffer: RepairBuffer::new(is_video, terms.is_some_and(|terms| terms.has_nack)),
             reported: PacketCounts::default(),
@@ -150,6 +227,25 @@ impl Ingress {
             estimated: PacketCounts::default(),
         });
         Some(self.streams.len() - 1)
+    }
+
+    /// Remove and return the stream of a layer, if it has one, because `first` begins another.
+    fn retire_stream(
+        &mut self,
+        layer: LayerId,
+        first: &RtpPacket,
+        rtc: &mut Rtc,
+        now: Instant,
+    ) -> Option<IncomingStream> {
+        let stream = self.streams.remove(self.streams.iter().position(|stream| stream.layer == layer)?);
+        let IncomingStream { ssrc, rtx, .. } = stream;
+        // If str0m has kept both streams, either may get the retransmissions. A sender that names no section needs the old one to return.
+        if first.header.ext_vals.mid.is_some() {
+            rtc.direct_api().remove_stream_rx(ssrc);
+        }
+        self.replaced.truncate(MAX_REPLACED - 1);
+        self.replaced.insert(0, ReplacedStream { ssrc, rtx, newest: stream.buffer.newest, layer, replaced_at: now });
+        Some(stream)
     }
 
     /// Return the missing packet in a datagram that str0m has discarded, and the position of its stream.
@@ -166,11 +262,9 @@ impl Ingress {
         let mut api = rtc.direct_api();
         let mut rtx_of = |stream: &IncomingStream| api.stream_rx(&stream.ssrc)?.rtx();
         let index = self.streams.iter().position(|stream| stream.ssrc == sender || rtx_of(stream) == Some(sender))?;
-        if self.decryptor.is_none() {
-            self.decryptor = SrtpDecryptor::new(self.keys.srtp.get()?).map(Box::new);
-        }
-        let (seq, packet) = self.streams[index].decrypt_missing(datagram, sender, number, self.decryptor.as_mut()?)?;
-        let IncomingStream { ssrc, mid, report, .. } = self.streams[index];
+        let decryptor = decryptor(&mut self.decryptor, &self.keys)?;
+        let (seq, packet) = self.streams[index].decrypt_missing(datagram, sender, number, decryptor)?;
+        let IncomingStream { ssrc, layer: (mid, _), report, .. } = self.streams[index];
         let (pt, fields) = packet.into_fields(seq, mid, rtc, now)?;
         Some((index, IncomingPacket { ssrc, pt, fields, report }))
     }
@@ -196,11 +290,6 @@ impl Ingress {
         due.bitrate = self.estimate.take().map(|rate| (rate, adapting.collect()));
         self.deadline = self.streams.iter().filter_map(|stream| stream.buffer.deadline).min();
         due
-    }
-
-    /// Record that the packet `seq` of a video stream starts a key frame.
-    pub(crate) fn record_keyframe(&mut self, ssrc: Ssrc, seq: u64) {
-        self.position(ssrc).into_iter().for_each(|index| self.streams[index].buffer.record_keyframe(seq));
     }
 
     /// Neither request nor count the packets of a stream up to its next one, because an overloaded shard drops them.
@@ -241,16 +330,34 @@ impl Ingress {
 }
 
 impl IncomingStream {
-    /// Return the extended sequence number of a packet of the RTX stream `sender`.
-    fn extend_rtx(&self, sender: Ssrc, number: u16) -> u64 {
-        self.rtx.filter(|&(ssrc, _)| ssrc == sender).map_or(number.into(), |(_, newest)| extend(number, newest))
+    /// Tell the buffer what the next video packet shows about frames and gaps, and replace the lost padding before that packet.
+    fn examine_video(&mut self, packet: &IncomingPacket, rtc: &Rtc, ready: &mut Vec<IncomingPacket>, now: Instant) {
+        let fields = &packet.fields;
+        if fields.marker && !fields.has_congestion_control {
+            self.buffer.pacer.record_frame(now);
+        }
+        if self.buffer.has_gap_before(fields.seq)
+            && let Some(format) = rtc.codec_config().find(|format| format.pt() == packet.pt)
+        {
+            let codec = format.spec().codec;
+            if self.boundary.starts_keyframe(fields, codec) {
+                self.buffer.record_keyframe(fields.seq, now);
+            }
+            // Senders do not retransmit padding, and receivers would wait behind its gap.
+            for seq in fields.seq - self.boundary.lost_padding(fields, codec)..fields.seq {
+                let fields = RtpFields::padding(seq, self.boundary.time, fields.has_congestion_control, now);
+                self.boundary.record(&fields);
+                self.buffer.push_substitute(IncomingPacket { fields, ..*packet }, seq, ready, now);
+            }
+        }
+        self.boundary.record(fields);
     }
 
     /// Follow the rollover counter of the RTX stream, which str0m does not expose.
     fn record_authentic(&mut self, sender: Ssrc, number: u16) {
         if sender != self.ssrc {
             let known = self.rtx.filter(|&(ssrc, _)| ssrc == sender).map_or(0, |(_, newest)| newest);
-            self.rtx = Some((sender, self.extend_rtx(sender, number).max(known)));
+            self.rtx = Some((sender, extend_rtx(self.rtx, sender, number).max(known)));
         }
     }
 
@@ -266,7 +373,7 @@ impl IncomingStream {
             let seq = self.find_missing(number)?;
             return Some((seq, LatePacket::decrypt(datagram, seq, decryptor)?));
         }
-        let mut packet = LatePacket::decrypt(datagram, self.extend_rtx(sender, number), decryptor)?;
+        let mut packet = LatePacket::decrypt(datagram, extend_rtx(self.rtx, sender, number), decryptor)?;
         self.record_authentic(sender, number);
         Some((self.find_missing(packet.take_original_number()?)?, packet))
     }
@@ -274,6 +381,19 @@ impl IncomingStream {
     fn find_missing(&self, number: u16) -> Option<u64> {
         Some(extend(number, self.buffer.newest?)).filter(|&seq| self.buffer.is_missing(seq))
     }
+}
+
+/// Return the decryptor in `slot`, which is created at its first use.
+fn decryptor<'a>(slot: &'a mut Option<Box<SrtpDecryptor>>, keys: &KeySlot) -> Option<&'a mut SrtpDecryptor> {
+    if slot.is_none() {
+        *slot = SrtpDecryptor::new(keys.srtp.get()?).map(Box::new);
+    }
+    slot.as_deref_mut()
+}
+
+/// Return the extended sequence number of a packet of the RTX stream `sender`. `known` is a value of `IncomingStream::rtx`.
+fn extend_rtx(known: Option<(Ssrc, u64)>, sender: Ssrc, number: u16) -> u64 {
+    known.filter(|&(ssrc, _)| ssrc == sender).map_or(number.into(), |(_, newest)| extend(number, newest))
 }
 
 /// Return the extended sequence number with these low bits that is closest to `newest` (RFC 3711 § 3.3.1).

@@ -73,6 +73,7 @@ mod sfu;
 mod shard;
 mod shard_pipes;
 mod speakers;
+mod splicer;
 mod srtp;
 mod standing_queue;
 mod stream;

@@ -71,6 +71,23 @@ pub(crate) struct RtpFields {
     pub(crate) arrived: Instant,
 }
 
+impl RtpFields {
+    /// Create the content of a packet that had only padding.
+    pub(crate) fn padding(seq: u64, time: u32, has_congestion_control: bool, arrived: Instant) -> Self {
+        Self {
+            seq,
+            time,
+            marker: false,
+            is_red: false,
+            audio_level: None,
+            has_congestion_control,
+            dependencies: None,
+            payload: Arc::default(),
+            arrived,
+        }
+    }
+}
+
 /// Value of the header extension for the audio level: the voice activity bit, and the level in -dBov (RFC 6464 § 3).
 #[derive(Clone, Copy)]
 pub(crate) struct AudioLevel(pub(crate) u8);
@@ -121,11 +138,7 @@ impl Packet {
         let codec = format.spec().codec;
         let primary_offset =
             if packet.is_red { Some(red_primary_offset(&packet.payload, *format.pt())?) } else { None };
-        let descriptor = match codec {
-            Codec::Vp8 => PayloadDescriptor::vp8(&packet.payload),
-            Codec::Vp9 => PayloadDescriptor::vp9(&packet.payload),
-            _ => None,
-        };
+        let descriptor = PayloadDescriptor::parse(codec, &packet.payload);
         Some(Self {
             source,
             layer,

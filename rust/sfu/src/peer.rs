@@ -12,7 +12,7 @@ use str0m::config::DtlsCert;
 use str0m::error::{ProtoError, SctpError};
 use str0m::format::{Codec, PayloadParams};
 use str0m::ice::{StunMessage, TransId};
-use str0m::media::{Direction, KeyframeRequestKind, MediaKind, Mid, Pt, Rids};
+use str0m::media::{Direction, KeyframeRequestKind, MediaKind, Mid, Pt};
 use str0m::net::{Protocol, Receive, Transmit};
 use str0m::rtp::Ssrc;
 use str0m::{Candidate, IceCreds, Input, Output, Rtc, RtcError};
@@ -31,7 +31,6 @@ use crate::keys::{CRYPTO, KeySlot, hmac, with_key_slot};
 use crate::leaky_bucket::LeakyBucket;
 use crate::outbox::TransportTuple;
 use crate::packet::Packet;
-use crate::pipe_format::MAX_LAYERS;
 use crate::quality::QUALITY_INTERVAL;
 use crate::rsa_certificates::WEAK_KEY_ALERT;
 use crate::section_terms::SectionTerms;
@@ -418,17 +417,6 @@ impl Peer {
     /// Limit the payload types that the peer gets to those in its SDP, which has just been applied.
     pub(crate) fn limit_payload_types(&mut self, sdp: &str) {
         self.payload_types = read_payload_types(sdp).filter(|(mid, _)| self.egress.streams.contains_key(mid)).collect();
-    }
-
-    /// Return the section of an incoming stream, the position of its simulcast layer in the SDP, and the number of layers there.
-    pub(crate) fn locate_stream(&mut self, ssrc: Ssrc) -> Option<(Mid, usize, usize)> {
-        let (mid, rid) = self.rtc.direct_api().stream_rx(&ssrc).map(|stream| (stream.mid(), stream.rid()))?;
-        let (position, count) = match (self.rtc.media(mid)?.rids_rx(), self.ingress.terms.get(mid)) {
-            (Rids::Specific(rids), _) => (rids.iter().position(|&other| Some(other) == rid), rids.len()),
-            (_, Some(terms)) => (terms.layers.iter().position(|&other| other == ssrc), terms.layers.len()),
-            _ => (None, 1),
-        };
-        Some((mid, position.filter(|&position| position < MAX_LAYERS).unwrap_or(0), count))
     }
 
     /// Tell the peer its total bitrate by a REMB for each of these streams, unless an overloaded shard has set one.

@@ -43,6 +43,8 @@ pub(crate) enum Delivery {
     Tier(u8),
     /// The sending node has held back a voice, so the gap before the next packet is no loss.
     Resume,
+    /// The pipe has given up packets, so the next gap of any layer may never be repaired.
+    Loss,
     /// A packet, whose `layer` is still the position in the publisher's session description.
     Packet(Box<Packet>, Origin, CachePolicy),
 }
@@ -153,8 +155,13 @@ impl PipeReceiver {
         for channel in &mut self.channels.0 {
             channel.send_status(MessageType::ReceiverStatus, &message, output.outbox);
             let timeout = if channel.is_established { SILENCE_TIMEOUT } else { SETUP_TIMEOUT };
-            if channel.silence >= timeout && !std::mem::replace(&mut channel.is_reported_silent, true) {
-                output.events.push(Event::PipeSilent(channel.id));
+            let is_silent = channel.silence >= timeout;
+            if std::mem::replace(&mut channel.is_reported_silent, is_silent) != is_silent {
+                output.events.push(if is_silent {
+                    Event::PipeSilent(channel.id)
+                } else {
+                    Event::PipeRecovered(channel.id)
+                });
             }
         }
         let has_hope = self.channels.0.iter().any(|channel| channel.silence < SETUP_TIMEOUT);
@@ -328,6 +335,9 @@ impl IncomingStream {
             if matches!(slot, Slot::Missing { noticed_at, .. } if patience.is_none_or(|time| now < *noticed_at + time))
             {
                 break;
+            }
+            if matches!(slot, Slot::Missing { .. }) && !matches!(deliveries.last(), Some(Delivery::Loss)) {
+                deliveries.push(Delivery::Loss);
             }
             if let Some(Slot::Waiting(mut delivery, received_at)) = self.slots.pop_front() {
                 if let Delivery::Packet(packet, ..) = &mut delivery {

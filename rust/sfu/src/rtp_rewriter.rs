@@ -144,7 +144,7 @@ impl RtpRewriter {
 
     /// Mark an outgoing sequence number as used. Return false if the number may have been used before.
     ///
-    /// The number is part of the SRTP nonce, and a publisher can repeat its own numbers, for example with a new SSRC.
+    /// The number is part of the SRTP nonce, and a source can repeat its own numbers.
     fn claim(&mut self, seq: u64) -> bool {
         let bit = |seq: u64| ((seq % REORDER_WINDOW / 64) as usize, 1 << (seq % 64));
         for (word, mask) in (self.last_seq + 1..=seq).take(REORDER_WINDOW as usize).map(bit) {

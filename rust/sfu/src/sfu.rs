@@ -88,8 +88,10 @@ pub enum Event {
     MessageTooLarge(PeerId, String, usize),
     /// Message that a peer has sent, with the label of its data channel. The application must call `acknowledge_data` for each.
     Data(PeerId, String, DataMessage),
-    /// Pipe whose receiving end has heard nothing from the sending end for some seconds. Reported once, and the pipe stays open.
+    /// Pipe whose receiving end has heard nothing from the sending end for some seconds. The pipe stays open.
     PipeSilent(PipeId),
+    /// Pipe that works again after `PipeSilent`.
+    PipeRecovered(PipeId),
     /// Pipe that the SFU has closed, because a newer one has replaced it or its other end is gone.
     PipeClosed(PipeId),
 }
@@ -550,6 +552,9 @@ impl Sfu {
         if !peer.charge_packet(is_known_source, now) {
             return;
         }
+        if !is_rtcp(bytes) && peer.ingress.is_outdated(bytes, &peer.rtc, now) {
+            return;
+        }
         if is_dtls(bytes) && self.channels.is_paused(id, now) {
             return;
         }
@@ -808,11 +813,9 @@ impl Sfu {
                 return peer.ingress_limit.drop_stream(ssrc, &mut peer.rtc, now);
             }
             peer.ingress_limit.record_forwarded(ssrc);
-            if packet.starts_keyframe {
-                peer.ingress.record_keyframe(ssrc, packet.seq);
-            }
         }
-        for parameter_set in self.tracks.missing_parameter_sets(&mut packet) {
+        let Some(parameter_sets) = self.tracks.renumber(&mut packet, now) else { return };
+        for parameter_set in parameter_sets {
             self.forward(parameter_set, now);
         }
         let (source, pt, is_audio) = (packet.source, packet.format.pt(), packet.is_audio());

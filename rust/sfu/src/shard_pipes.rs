@@ -228,7 +228,7 @@ impl Sender {
             Delivery::Reset => (self.layer_count, self.is_speaking) = (0, false),
             Delivery::Layers(order) => self.layer_count = order.len(),
             Delivery::Speaking(is_speaking) => self.is_speaking = *is_speaking,
-            Delivery::Tier(_) | Delivery::Resume | Delivery::Packet(..) => {}
+            Delivery::Tier(_) | Delivery::Resume | Delivery::Loss | Delivery::Packet(..) => {}
         }
         outbox.push(ShardMessage { to: self.pipe.receiver, content: Content::Deliver(self.pipe, delivery) });
     }

@@ -26,6 +26,7 @@ use crate::pipe_format::{MAX_LAYERS, Origin};
 use crate::pipe_receiver::Delivery;
 use crate::pipe_sender::OutgoingPacket;
 use crate::publisher_clock::PublisherClock;
+use crate::splicer::Splicer;
 use crate::working_set::WorkingSet;
 
 /// Limits of the interval between key frame requests for one layer, however many subscribers wait for one.
@@ -114,6 +115,13 @@ struct Layer {
     sender: Option<Ssrc>,
     /// Highest extended sequence number received.
     newest: u64,
+    /// Capture time of the packet `newest`.
+    captured: Option<Instant>,
+    /// Whether the track's pipe has given up packets since the layer's latest one.
+    follows_pipe_loss: bool,
+    /// Whether the layer needs a key frame, unless one follows among the packets that are being released together.
+    is_broken: bool,
+    splicer: Splicer,
     activity: LayerActivity,
     dependencies: DependencyReader,
     parameter_sets: ParameterSets,
@@ -208,7 +216,12 @@ impl Tracks {
             self.fan_out(packets.as_slice(), peers, now);
         }
         if self.next_request.take_if(|due| *due <= now).is_some() {
-            self.may_need_keyframes.extend(self.deferred_requests.drain());
+            for source in self.deferred_requests.drain() {
+                for layer in self.by_source.get_mut(&source).into_iter().flat_map(|track| &mut track.layers) {
+                    layer.needs_keyframe |= std::mem::take(&mut layer.is_broken);
+                }
+                self.may_need_keyframes.insert(source);
+            }
         }
         self.request_keyframes(peers, now);
     }
@@ -468,11 +481,14 @@ impl Tracks {
         if let Some(&(mid, layer)) = self.senders.get(&(from, ssrc)) {
             return Some((Section { peer: from, mid }, layer));
         }
-        let (mid, layer, count) = peers.get(from)?.locate_stream(ssrc)?;
+        let peer = peers.get(from)?;
+        let (mid, layer, count) = peer.ingress.locate_stream(ssrc, &mut peer.rtc)?;
         let source = Section { peer: from, mid };
         let track = self.add_layers(source, 0..count.clamp(layer + 1, MAX_LAYERS));
         let layer = track.layers.iter().position(|other| other.index == layer)?;
         if let Some(before) = track.layers[layer].sender.replace(ssrc) {
+            track.layers[layer].splicer.restart();
+            track.layers[layer].requested_at = None; // the new SSRC has not been asked yet
             self.senders.remove(&(from, before));
         }
         self.senders.insert((from, ssrc), (mid, layer as u8));
@@ -537,14 +553,26 @@ impl Tracks {
         self.request_keyframes(peers, now);
     }
 
-    /// Return the parameter sets to forward before a packet of a publisher, and renumber the packet to make room for them.
-    pub(crate) fn missing_parameter_sets(&mut self, packet: &mut Packet) -> Vec<Packet> {
-        if !packet.is_audio()
-            && let Some(track) = self.by_source.get_mut(&packet.source)
-        {
-            return track.layers[usize::from(packet.layer)].parameter_sets.complete(packet);
+    /// Give a packet of a publisher its numbers within its layer, and return the parameter sets to forward before it. Return None if the
+    /// packet must be dropped, because it precedes the first key frame of a new SSRC.
+    pub(crate) fn renumber(&mut self, packet: &mut Packet, now: Instant) -> Option<Vec<Packet>> {
+        let layer = &mut self.by_source.get_mut(&packet.source)?.layers[usize::from(packet.layer)];
+        if layer.splicer.renumber(packet) {
+            return Some(if packet.is_audio() { Vec::new() } else { layer.parameter_sets.complete(packet) });
         }
-        Vec::new()
+        // The first packets of a key frame of H.264 need not show what follows, so only a whole frame causes a request.
+        let is_due = layer.requested_at.is_none_or(|at| now >= at + MIN_REQUEST_INTERVAL);
+        if packet.marker && layer.splicer.awaits_keyframe() && is_due {
+            layer.is_broken = true;
+            self.check_at_wake(packet.source, now);
+        }
+        None
+    }
+
+    /// Make the next call of `wake` request key frames for the layers of a source that are still broken.
+    fn check_at_wake(&mut self, source: Section, now: Instant) {
+        self.deferred_requests.insert(source);
+        self.next_request = Some(now);
     }
 
     /// Pass a packet of a publisher on to its subscribers, at once or with the rest of its frame.
@@ -575,6 +603,7 @@ impl Tracks {
         let source = packet.source;
         let Some(track) = self.by_source.get_mut(&source) else { return false };
         let mut has_changed = track.record(packet, now);
+        let is_broken = track.layers[usize::from(packet.layer)].is_broken;
         if track.ends_keyframe(packet)
             && let Some(order) = track.sort_layers()
         {
@@ -594,6 +623,9 @@ impl Tracks {
                     (downtrack.layer, downtrack.target) = (new_index(downtrack.layer), downtrack.target.map(new_index));
                 }
             }
+        }
+        if is_broken {
+            self.check_at_wake(source, now);
         }
         has_changed
     }
@@ -777,6 +809,7 @@ impl Tracks {
             Delivery::Layers(order) => self.add_layers(source, order.into_iter().map(usize::from)).is_piped = true,
             Delivery::Speaking(is_speaking) => self.track(source).is_speaking = is_speaking,
             Delivery::Tier(tier) => self.set_upstream_tier(source, tier, now),
+            Delivery::Loss => self.track(source).layers.iter_mut().for_each(|layer| layer.follows_pipe_loss = true),
             Delivery::Resume => self.resume(source),
             Delivery::Packet(mut packet, origin, policy) => {
                 let layers = &mut self.by_source.get_mut(&source)?.layers;
@@ -832,11 +865,8 @@ impl Track {
             packet.descriptor = layer.dependencies.read(Arc::make_mut(dependencies), packet.seq, packet.time);
             packet.starts_keyframe = packet.descriptor.is_some_and(|descriptor| descriptor.begins_keyframe);
         }
-        let had_gap = packet.seq > layer.newest + 1
-            && layer.activity.last_packet.is_some_and(|at| now >= at + MAX_GAP)
-            && !packet.starts_keyframe;
+        let had_gap = layer.detect_gap(packet, now);
         let mut has_changed = layer.activity.record(packet, frames_before, self.frames, now);
-        layer.needs_keyframe |= had_gap && !self.is_audio;
         if packet.starts_keyframe && !self.is_audio && layer.keyframe != Some(packet.time) {
             (layer.keyframe, layer.keyframe_bytes, layer.is_keyframe_whole) = (Some(packet.time), 0, false);
             layer.pixels = vp8_pixels(packet);
@@ -857,7 +887,7 @@ impl Track {
         }
         packet.starts_keyframe &= packet.seq > layer.newest; // a late key frame is useless, because the packets after it have been dropped
         if packet.starts_keyframe {
-            layer.keyframe_at = Some(now);
+            (layer.keyframe_at, layer.is_broken) = (Some(now), false);
         }
         layer.cache.observe(packet, now);
         if had_gap {
@@ -968,6 +998,22 @@ impl Track {
             steps.push(VideoQualityLevel { layer: index as u8, temporal: u8::MAX, rate: max_rate });
         }
         steps
+    }
+}
+
+impl Layer {
+    /// Return whether video continues behind a gap after a stop of `MAX_GAP`. Mark the layer as broken unless the stop was only the wait
+    /// for a repair on the publisher's link, whose failure `Ingress` reports.
+    fn detect_gap(&mut self, packet: &Packet, now: Instant) -> bool {
+        if packet.seq <= self.newest {
+            return false;
+        }
+        let (previous, is_lost) = (self.captured.replace(packet.captured), std::mem::take(&mut self.follows_pipe_loss));
+        let had_gap = packet.seq > self.newest + 1
+            && self.activity.last_packet.is_some_and(|at| now >= at + MAX_GAP)
+            && !packet.starts_keyframe;
+        self.is_broken |= had_gap && (is_lost || previous.is_some_and(|at| packet.captured >= at + MAX_GAP));
+        had_gap
     }
 }
 

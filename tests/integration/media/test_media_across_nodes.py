@@ -239,13 +239,38 @@ async def test_recording_includes_tracks_from_other_media_nodes_and_survives_the
         assert loud_times[0] < after_kill[0] < after_kill[15] < loud_times[-1]
 
 
+def regional_host_flags() -> dict[int, tuple[str, ...]]:
+    """Return the flags that make each of two hosts a media node in a region of its own."""
+    settings = ("media.addresses=10.77.0.{}", "gateway.host=10.77.0.{}", "node.region=region-{}")
+    return {host: (*NATIVE, *(f"--set={setting.format(host)}" for setting in settings)) for host in (1, 2)}
+
+
+@pytest.mark.default_timeouts
+@pytest.mark.measured_gaps
+@needs_hosts()
+@without_congestion
+async def test_nobody_moves_after_a_dropout_of_two_seconds_between_media_nodes(tmp_path: Path) -> None:
+    with host_cluster(tmp_path, 2, regional_host_flags()) as cluster:
+        network, (owner, other) = cluster.network, cluster.alive
+        network.add(3)
+        with network.inside(3):
+            join = partial(joined_client, addresses=[network.address(3)])
+            async with join(owner, "alice") as alice, join(other, "bob") as bob:
+                sinks = await exchange_video({"alice": alice, "bob": bob})
+                placement = await media_nodes(owner)
+                assert len({*placement.values()}) == 2
+                network.block_udp(1, 2, except_port=7882)
+                await asyncio.sleep(2.3)  # the length of the dropout
+                network.remove_faults()
+                await wait_for_video(sinks.values(), 3 * FPS)
+                assert await media_nodes(owner) == placement
+
+
 @pytest.mark.default_timeouts
 @needs_hosts()
 @without_ice_timeout
 async def test_call_falls_back_to_one_media_node_if_a_firewall_blocks_media_between_nodes(tmp_path: Path) -> None:
-    settings = ("media.addresses=10.77.0.{}", "gateway.host=10.77.0.{}", "node.region=region-{}")
-    flags = {host: (*NATIVE, *(f"--set={setting.format(host)}" for setting in settings)) for host in (1, 2)}
-    with host_cluster(tmp_path, 2, flags) as cluster:
+    with host_cluster(tmp_path, 2, regional_host_flags()) as cluster:
         network, (owner, other) = cluster.network, cluster.alive
         network.add(3)
         network.block_udp(1, 2, except_port=7882)

@@ -2,6 +2,9 @@
 //!
 //! Video is held until an earlier gap has been repaired. No decoder could use that video sooner, and receivers then see neither loss nor
 //! reordering, however small their own windows are. Audio is never held.
+//!
+//! A key frame needs no earlier packet, but decoders that continue there skip the frames before it. So a key frame shortens the wait
+//! to the time in which a repair is likely.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
@@ -13,6 +16,8 @@ const WINDOW: Duration = Duration::from_secs(1);
 const WINDOW_ROUND_TRIPS: u32 = 4;
 /// Longest time for which video waits behind a gap. That allows five retransmissions at a round trip of 100 ms.
 const MAX_HOLD: Duration = Duration::from_millis(600);
+/// Number of round trips for which a key frame waits behind a gap, once the sender has retransmitted any packet. That allows three requests.
+const KEYFRAME_ROUND_TRIPS: u32 = 3;
 /// Time after a failed repair in which no video is held. Some senders never retransmit the packets of higher temporal layers.
 const DISTRUST_TIME: Duration = Duration::from_secs(5);
 /// Time for which a packet that is not requested may still arrive out of order.
@@ -49,8 +54,6 @@ pub(super) struct Arrival {
     pub(super) has_rtx: bool,
     /// Whether the packet has a redundant copy of the previous one (RED), which therefore needs no request.
     pub(super) repeats_previous: bool,
-    /// Round-trip time of the connection by RTCP, or zero if it is unknown.
-    pub(super) round_trip: Duration,
 }
 
 struct MissingPacket {
@@ -66,7 +69,9 @@ struct MissingPacket {
 pub(super) struct RepairBuffer<T> {
     pub(super) counts: PacketCounts,
     pub(super) deadline: Option<Instant>,
-    /// Whether video has been lost for good since the latest key frame. The caller resets the flag.
+    /// Round-trip time of the connection by RTCP, or zero if it is unknown.
+    pub(super) round_trip: Duration,
+    /// Whether a repair of video has failed since the latest key frame. The caller resets the flag.
     pub(super) needs_keyframe: bool,
     /// Highest sequence number, or None at the start and after `interrupt`.
     pub(super) newest: Option<u64>,
@@ -75,8 +80,14 @@ pub(super) struct RepairBuffer<T> {
     /// Missing packets in ascending order.
     missing: VecDeque<MissingPacket>,
     held: BTreeMap<u64, T>,
-    /// Sequence number at which the latest key frame starts.
+    /// Highest sequence number that has left `held`. No video waits for earlier gaps.
+    released: u64,
+    /// Sequence number at which the latest key frame behind a gap starts.
     keyframe: u64,
+    /// Time of the latest repair before `keyframe`. After a dropout, a sender spreads its retransmissions over many round trips.
+    progress_at: Option<Instant>,
+    /// Time that the latest repair took.
+    last_repair: Option<Duration>,
     failed_at: Option<Instant>,
     repair_time: Duration,
     credit: u32,
@@ -113,13 +124,17 @@ impl<T> RepairBuffer<T> {
         Self {
             counts: PacketCounts::default(),
             deadline: None,
+            round_trip: Duration::ZERO,
             needs_keyframe: false,
             newest: None,
             is_video,
             has_nack,
             missing: VecDeque::new(),
             held: BTreeMap::new(),
+            released: 0,
             keyframe: 0,
+            progress_at: None,
+            last_repair: None,
             failed_at: None,
             repair_time: FIRST_REPAIR_TIME,
             credit: MAX_CREDIT,
@@ -138,6 +153,14 @@ impl<T> RepairBuffer<T> {
         }
         self.held.insert(arrival.seq, packet);
         self.release(ready, now);
+    }
+
+    /// Add a packet in place of a lost one, as if that had been retransmitted. Do nothing beyond the limit for requests.
+    pub(super) fn push_substitute(&mut self, packet: T, seq: u64, ready: &mut Vec<T>, now: Instant) {
+        if let Some(credit) = self.credit.checked_sub(REQUEST_COST) {
+            self.credit = credit;
+            self.push(packet, Arrival { seq, is_rtx: true, ..Arrival::default() }, ready, now);
+        }
     }
 
     fn record_newest(&mut self, arrival: Arrival, now: Instant) {
@@ -172,14 +195,17 @@ impl<T> RepairBuffer<T> {
         let Some(missing) = self.position(arrival.seq).and_then(|index| self.missing.remove(index)) else { return };
         let waited = now - missing.noticed_at;
         // Without RTX, only its time tells a retransmission from a packet that was overtaken.
-        let is_repair =
-            arrival.is_rtx || (!arrival.has_rtx && missing.requests > 0 && 2 * waited >= arrival.round_trip);
+        let is_repair = arrival.is_rtx || (!arrival.has_rtx && missing.requests > 0 && 2 * waited >= self.round_trip);
         self.count(is_repair);
         if is_repair {
             // A long wait may include lost requests and retransmissions, so the estimate rises more slowly than it falls.
             let weight = if waited < self.repair_time { 2 } else { 16 };
             let average = (self.repair_time * (weight - 1) + waited) / weight;
             self.repair_time = average.clamp(MIN_REPAIR_TIME, MAX_REPAIR_TIME);
+            self.last_repair = Some(waited);
+            if arrival.seq < self.keyframe {
+                self.progress_at = Some(now);
+            }
         }
     }
 
@@ -200,14 +226,38 @@ impl<T> RepairBuffer<T> {
     /// Return the first gap behind which video waits.
     fn blocking_gap(&self, now: Instant) -> Option<&MissingPacket> {
         let holds = self.is_video && self.failed_at.is_none_or(|at| now >= at + DISTRUST_TIME);
-        let overdue = self.missing.partition_point(|missing| now >= missing.noticed_at + MAX_HOLD);
+        let overdue = self.missing.partition_point(|gap| gap.seq < self.released || now >= self.hold_end(gap));
         self.missing.get(overdue).filter(|_| holds)
     }
 
+    /// Return the time until which video waits behind a gap.
+    fn hold_end(&self, gap: &MissingPacket) -> Instant {
+        let limit = gap.noticed_at + MAX_HOLD;
+        if gap.seq >= self.keyframe {
+            return limit;
+        }
+        let round_trip = self.repair_time.max(self.round_trip);
+        let patience = if self.last_repair.is_some() { KEYFRAME_ROUND_TRIPS * round_trip } else { round_trip * 3 / 2 };
+        limit.min(self.progress_at.map_or(gap.noticed_at, |at| at.max(gap.noticed_at)) + patience)
+    }
+
+    /// Return whether the route is known to be so short that a repair after `MAX_HOLD` is unlikely.
+    fn is_route_short(&self) -> bool {
+        let round_trip = if self.round_trip.is_zero() { self.last_repair } else { Some(self.round_trip) };
+        round_trip.is_some_and(|time| WINDOW_ROUND_TRIPS * time <= MAX_HOLD)
+    }
+
     fn release(&mut self, ready: &mut Vec<T>, now: Instant) {
-        let end = self.blocking_gap(now).map_or(u64::MAX, |gap| gap.seq);
+        let (start, end) = (self.released, self.blocking_gap(now).map_or(u64::MAX, |gap| gap.seq));
         while let Some(first) = self.held.first_entry().filter(|first| *first.key() < end) {
+            self.released = self.released.max(*first.key());
             ready.push(first.remove());
+        }
+        let needed = self.missing.get(self.missing.partition_point(|gap| gap.seq < start.max(self.keyframe)));
+        if needed.is_some_and(|gap| gap.seq < self.released && now >= gap.noticed_at + MAX_HOLD)
+            && self.is_route_short()
+        {
+            (self.needs_keyframe, self.deadline) = (true, Some(now));
         }
     }
 
@@ -227,7 +277,7 @@ impl<T> RepairBuffer<T> {
             self.pacer.record_nack(now);
         }
         self.release(ready, now);
-        let hold_ends = self.blocking_gap(now).map(|gap| gap.noticed_at + MAX_HOLD);
+        let hold_ends = self.blocking_gap(now).map(|gap| self.hold_end(gap));
         let next_nack = self.pacer.next.unwrap_or(now);
         self.deadline =
             self.missing.iter().map(|packet| packet.due.max(next_nack).min(packet.expires_at)).chain(hold_ends).min();
@@ -236,7 +286,12 @@ impl<T> RepairBuffer<T> {
 
     /// Set the time of the following request for a packet whose request is due. Return whether the due one is to be sent.
     fn schedule_request(&mut self, packet: &mut MissingPacket, now: Instant) -> bool {
-        let is_useful = if self.is_video { packet.seq >= self.keyframe } else { packet.requests < MAX_AUDIO_REQUESTS };
+        // A recorder also wants the frames before a key frame.
+        let is_useful = if self.is_video {
+            packet.seq >= self.keyframe || now < packet.noticed_at + MAX_HOLD
+        } else {
+            packet.requests < MAX_AUDIO_REQUESTS
+        };
         let is_sent = is_useful && self.credit >= REQUEST_COST;
         if is_sent {
             self.credit -= REQUEST_COST;
@@ -260,9 +315,14 @@ impl<T> RepairBuffer<T> {
         self.position(seq).is_some()
     }
 
-    /// Record the start of a key frame that is being forwarded, after which nobody needs the earlier packets.
-    pub(super) fn record_keyframe(&mut self, seq: u64) {
-        self.keyframe = self.keyframe.max(seq);
+    /// Return whether a packet before the arriving one with this sequence number is missing.
+    pub(super) fn has_gap_before(&self, seq: u64) -> bool {
+        self.newest.is_some_and(|newest| seq > newest + 1) || self.missing.front().is_some_and(|gap| gap.seq < seq)
+    }
+
+    /// Record the arrival of the start of a key frame, from which decoders can continue without the earlier packets.
+    pub(super) fn record_keyframe(&mut self, seq: u64, now: Instant) {
+        (self.keyframe, self.deadline) = (self.keyframe.max(seq), Some(now));
     }
 
     /// Forget all gaps, and accept any next sequence number, because the node itself drops the following packets.
@@ -300,7 +360,7 @@ mod tests {
     fn push(buffer: &mut RepairBuffer<u64>, numbers: impl IntoIterator<Item = u64>, now: Instant) -> Vec<u64> {
         let mut ready = Vec::new();
         for seq in numbers {
-            buffer.push(seq, Arrival { seq, round_trip: FIRST_REPAIR_TIME, ..Arrival::default() }, &mut ready, now);
+            buffer.push(seq, Arrival { seq, ..Arrival::default() }, &mut ready, now);
         }
         ready
     }
@@ -308,6 +368,7 @@ mod tests {
     #[test]
     fn video_waits_for_a_gap_and_only_a_retransmitted_packet_counts_as_lost() {
         let (mut buffer, now) = (RepairBuffer::new(true, true), Instant::now());
+        buffer.round_trip = FIRST_REPAIR_TIME;
         assert_eq!(push(&mut buffer, [1, 3, 5], now), [1]);
         assert_eq!(buffer.poll(&mut Vec::new(), now), [2, 4]);
         assert_eq!(push(&mut buffer, [2], now + FIRST_REPAIR_TIME / 4), [2, 3]);
@@ -322,7 +383,7 @@ mod tests {
             push(&mut buffer, [1, 3], now);
             buffer.poll(&mut ready, now + MAX_HOLD);
             assert_eq!((&ready[..], buffer.needs_keyframe), (&[3][..], false));
-            buffer.record_keyframe(keyframe);
+            buffer.record_keyframe(keyframe, now + MAX_HOLD);
             buffer.poll(&mut ready, now + WINDOW);
             assert_eq!((buffer.needs_keyframe, buffer.deadline), (keyframe == 1, None));
         }

@@ -280,6 +280,26 @@ fn sequence_numbers_stay_continuous_when_a_media_section_switches_source() {
 }
 
 #[test]
+fn audio_continues_without_a_gap_when_its_sender_changes_the_ssrc() {
+    let mut world = World::new(&[Some((30_000, 100_000)), None]);
+    world.go_on(Duration::from_secs(2));
+    world.subscribe(0, &[1]);
+    for (ssrc, numbers) in [(10, (7, 50_000)), (20, (65_530, 4_000_000_000)), (30, (900, 0))] {
+        world.go_on(Duration::from_secs(1));
+        let Client { rtc, mid, speaks, .. } = &mut world.clients[0];
+        rtc.direct_api().reset_stream_tx(*mid, None, ssrc.into(), None).unwrap();
+        *speaks = Some(numbers);
+    }
+    world.go_on(Duration::from_secs(1));
+    let heard = world.heard(1);
+    assert!(heard.len() >= 200, "{} packets", heard.len());
+    for pair in heard.windows(2) {
+        assert_eq!(*pair[1].seq_no, *pair[0].seq_no + 1);
+        assert!((1..=2 * FRAME).contains(&pair[1].header.timestamp.wrapping_sub(pair[0].header.timestamp)));
+    }
+}
+
+#[test]
 fn media_behind_nat_are_sent_from_the_local_address_that_the_peer_reached() {
     let mut world = World::new(&[Some((1, 1)), None]);
     world.local = SocketAddr::from(([192, 168, 0, 6], 7883));

@@ -11,6 +11,7 @@ mod overload;
 mod pipes;
 mod randomness;
 mod recovery;
+mod restarts;
 mod shards;
 mod slides;
 mod studio;

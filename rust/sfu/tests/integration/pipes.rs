@@ -223,3 +223,22 @@ fn a_silent_inter_node_media_pipe_is_reported_once_and_closed_at_both_ends_after
     assert_eq!(pipe_events(&mut studio, 3.8), []);
     assert_eq!(pipe_events(&mut studio, 0.5), [Event::PipeSilent(2)]);
 }
+
+#[test]
+fn a_pipe_reports_its_recovery_from_each_dropout_and_its_video_continues() {
+    let mut studio = settled(20);
+    studio.patience = Duration::from_secs(60);
+    for id in [1, 1, 2] {
+        if id == 2 {
+            studio.watch_pipe(id); // the room's owner replaces a pipe that has recovered
+            assert_uninterrupted(&studio.go_on(1.0), 1.0);
+        }
+        studio.origin().set_network(20, 0, 1);
+        studio.go_on(2.4);
+        studio.origin().set_network(20, 0, 0);
+        assert!(!studio.go_on(1.0).is_empty());
+        studio.events.retain(|event| matches!(event, Event::PipeSilent(_) | Event::PipeRecovered(_)));
+        assert_eq!(std::mem::take(&mut studio.events), [Event::PipeSilent(id), Event::PipeRecovered(id)]);
+        studio.go_on(5.0);
+    }
+}

@@ -62,7 +62,14 @@ pub(crate) struct TwoLinks {
     pub(crate) adapts: bool,
     /// Whether the sender reads only one datagram for each frame, as FFmpeg does.
     pub(crate) reads_once_per_frame: bool,
-    needs_keyframe: bool,
+    pub(crate) needs_keyframe: bool,
+    /// RTP timestamp whose packets the sender's link withholds, and the time at which that ends.
+    withholds: Option<(u32, Instant)>,
+    withheld: Vec<Vec<u8>>,
+    /// Picture ids that the viewer has got in the latest run.
+    pub(crate) pictures: Vec<u16>,
+    /// Number of the frame with timestamp and picture id 0.
+    first_frame: u32,
     ssrc: Ssrc,
     seq: u64,
     frames: u32,
@@ -140,6 +147,15 @@ impl Endpoint {
         }
     }
 
+    /// Iterate over the RTP headers of the latest run, without those of RTX.
+    pub(crate) fn originals(&self) -> impl Iterator<Item = &RtpHeader> {
+        self.rtp.iter().filter(|header| *header.payload_type == VP8)
+    }
+
+    pub(crate) fn has_consecutive_numbers(&self) -> bool {
+        self.originals().is_sorted_by(|one, next| next.sequence_number == one.sequence_number.wrapping_add(1))
+    }
+
     /// Lose this share of the datagrams in both directions.
     pub(crate) fn lose(&mut self, share: f64) {
         (self.line.loss, self.line.return_loss) = (share, share);
@@ -170,6 +186,10 @@ impl TwoLinks {
             adapts: false,
             reads_once_per_frame: false,
             needs_keyframe: false,
+            withholds: None,
+            withheld: Vec::new(),
+            pictures: Vec::new(),
+            first_frame: 0,
             seq: 60_000,
             frames: 0,
             history: HashMap::new(),
@@ -183,6 +203,7 @@ impl TwoLinks {
     pub(crate) fn run(&mut self, seconds: f64) -> Seen {
         self.sender.rtcp.clear();
         self.viewer.rtp.clear();
+        self.pictures.clear();
         let (frames, mut times) = ((seconds * FRAME_RATE as f64) as usize, vec![self.now]);
         for _ in 0..frames {
             self.read_at_sender();
@@ -210,6 +231,44 @@ impl TwoLinks {
         self.sfu.events.iter().rev().find_map(loss).unwrap()
     }
 
+    /// Continue with another SSRC, from the sequence number `seq`, and with timestamps and picture ids from 0.
+    pub(crate) fn restart(&mut self, ssrc: u32, keeps_rtx: bool, seq: u64) {
+        let mut api = self.sender.rtc.direct_api();
+        let stream = api.stream_tx(&self.ssrc).unwrap();
+        let (rid, rtx) = (stream.rid(), stream.rtx().map(|rtx| if keeps_rtx { rtx } else { (ssrc + 1).into() }));
+        api.remove_stream_tx(self.ssrc);
+        (self.ssrc, self.seq, self.first_frame, self.withholds) = (ssrc.into(), seq, self.frames, None);
+        api.declare_stream_tx(self.ssrc, rtx, self.sender.mid, rid).set_rtx_cache(4_096, Duration::from_secs(3), None);
+    }
+
+    /// Withhold the next frame and its retransmissions for some seconds.
+    pub(crate) fn withhold_frame(&mut self, seconds: f64) {
+        self.withholds = Some((self.timestamp(self.frames), self.now + Duration::from_secs_f64(seconds)));
+    }
+
+    pub(crate) fn deliver_withheld(&mut self) {
+        self.withheld.drain(..).for_each(|bytes| self.sender.line.carry(&bytes, self.now));
+    }
+
+    /// Send a packet without payload after the latest frame. Senders do not retransmit a lost one.
+    pub(crate) fn pad(&mut self, is_lost: bool) {
+        if !is_lost {
+            let packet =
+                RtpWrite::new(VP8.into(), self.seq.into(), self.timestamp(self.frames - 1), self.now, Vec::new());
+            self.sender.rtc.direct_api().stream_tx(&self.ssrc).unwrap().write_rtp(packet);
+        }
+        self.seq += 1;
+    }
+
+    /// Return the number of key frame requests in the latest run.
+    pub(crate) fn keyframe_requests(&self) -> usize {
+        self.sender.rtcp.iter().filter(|rtcp| matches!(rtcp, Rtcp::Pli(_))).count()
+    }
+
+    fn timestamp(&self, frame: u32) -> u32 {
+        (frame - self.first_frame) * 90_000 / FRAME_RATE as u32
+    }
+
     fn capture(&mut self) {
         if !self.sender.rtc.is_connected() {
             return;
@@ -217,9 +276,10 @@ impl TwoLinks {
         let is_periodic = !self.adapts && self.frames.is_multiple_of(2 * FRAME_RATE as u32);
         let is_key = std::mem::take(&mut self.needs_keyframe) || is_periodic;
         let size = if is_key { self.keyframe_bytes } else { self.bitrate / 8 / FRAME_RATE };
-        let (parts, time) = (size.div_ceil(PART) as u16, self.frames * 90_000 / FRAME_RATE as u32);
+        let (parts, time) = (size.div_ceil(PART) as u16, self.timestamp(self.frames));
+        let [high, low] = ((self.frames - self.first_frame) as u16 | 0x8000).to_be_bytes();
         for part in 0..parts {
-            let start = [if part == 0 { 0x10 } else { 0 }, u8::from(!is_key)];
+            let start = [if part == 0 { 0x90 } else { 0x80 }, 0x80, high, low, u8::from(!is_key)];
             let mut payload = [&start[..], &self.frames.to_be_bytes(), &parts.to_be_bytes()].concat();
             payload.resize(size / usize::from(parts), 0);
             let packet = RtpWrite::new(VP8.into(), self.seq.into(), time, self.now, payload);
@@ -265,6 +325,11 @@ impl TwoLinks {
         for output in self.sender.handle(datagram, self.now) {
             let Output::Transmit(transmit) = output else { continue };
             let bytes = &transmit.contents;
+            let is_withheld = |(time, until): (u32, Instant)| self.now < until && bytes[4..8] == time.to_be_bytes();
+            if is_rtp(bytes) && self.withholds.is_some_and(is_withheld) {
+                self.withheld.push(bytes.to_vec());
+                continue;
+            }
             self.sender.line.carry(bytes, self.now);
             if is_rtp(bytes) && !self.sender.has_rtx {
                 self.history.insert(u16::from_be_bytes([bytes[2], bytes[3]]), bytes.to_vec());
@@ -289,7 +354,10 @@ impl TwoLinks {
             match output {
                 Output::Transmit(transmit) => self.viewer.line.carry_back(&transmit.contents, self.now),
                 Output::Event(RtcEvent::RtpPacket(packet)) => {
-                    let &[_, is_delta, a, b, c, d, high, low, ..] = &packet.payload[..] else { continue };
+                    let &[_, _, id_high, id_low, is_delta, a, b, c, d, high, low, ..] = &packet.payload[..] else {
+                        continue;
+                    };
+                    self.pictures.push(u16::from_be_bytes([id_high & 0x7f, id_low]));
                     let frame = self.pending.entry(u32::from_be_bytes([a, b, c, d]));
                     frame.or_insert((is_delta == 0, u16::from_be_bytes([high, low]))).1 -= 1;
                 }

@@ -14,10 +14,6 @@ fn encoder(omitted: &[&str], bitrate: usize) -> TwoLinks {
     call
 }
 
-fn count_keyframe_requests(call: &TwoLinks) -> usize {
-    call.sender.rtcp.iter().filter(|rtcp| matches!(rtcp, Rtcp::Pli(_))).count()
-}
-
 #[test]
 fn lost_video_is_repaired_with_and_without_rtx_at_high_bitrates() {
     for omitted in [&[][..], &[RTX, TRANSPORT_NUMBER]] {
@@ -49,7 +45,7 @@ fn reordered_video_is_neither_lost_nor_forwarded_out_of_order() {
         call.sender.line.jitter = Duration::from_millis(30);
         let seen = call.run(10.0);
         assert!(seen.shown > 0.99 && call.viewer.rtp.is_sorted_by_key(|header| header.sequence_number), "{seen:?}");
-        assert_eq!((count_keyframe_requests(&call), call.rated_loss(SENDER)), (0, 0), "without {omitted:?}");
+        assert_eq!((call.keyframe_requests(), call.rated_loss(SENDER)), (0, 0), "without {omitted:?}");
     }
 }
 
@@ -72,7 +68,7 @@ fn a_sender_without_retransmissions_is_asked_for_a_key_frame_at_once() {
     call.run(0.05);
     call.sender.line.loss = 0.0;
     let seen = call.run(3.0); // the viewer requests no key frames
-    assert!(seen.shown > 0.88 && count_keyframe_requests(&call) == 1, "{seen:?}");
+    assert!(seen.shown > 0.88 && call.keyframe_requests() == 1, "{seen:?}");
 }
 
 #[test]
@@ -130,5 +126,59 @@ fn a_sender_without_transport_feedback_follows_the_capacity_of_its_link() {
             "{rate:?}: {}, {seen:?}",
             call.bitrate
         );
+    }
+}
+
+/// Start a call of a sender that answers key frame requests, and whose link has this one-way delay.
+fn camera(omitted: &[&str], delay_millis: u64) -> TwoLinks {
+    let mut call = TwoLinks::new(Layers::Single, omitted, &[]);
+    (call.adapts, call.sender.line.delay) = (true, Duration::from_millis(delay_millis));
+    call.run(10.0);
+    call
+}
+
+#[test]
+fn a_key_frame_behind_an_unrepaired_gap_is_forwarded_and_no_other_is_requested() {
+    for omitted in [&[][..], &[RTX], &[RTX, NACK]] {
+        let mut call = camera(omitted, 50);
+        call.withhold_frame(9.0);
+        call.run(0.08);
+        call.needs_keyframe = true;
+        let seen = call.run(3.0);
+        assert_eq!((seen.frozen, call.keyframe_requests()), (0.0, 0), "without {omitted:?}");
+    }
+}
+
+#[test]
+fn a_key_frame_behind_a_gap_that_is_repaired_at_once_costs_no_frame() {
+    let mut call = camera(&[], 50);
+    call.withhold_frame(0.04);
+    let before = call.run(0.04);
+    call.needs_keyframe = true;
+    assert_eq!((before.shown, call.run(3.0).shown), (1.0, 1.0));
+}
+
+#[test]
+fn a_lost_retransmission_on_a_long_route_causes_no_key_frame_request() {
+    let mut call = camera(&[], 150);
+    call.withhold_frame(0.66);
+    assert_eq!((call.run(3.0).shown, call.keyframe_requests()), (1.0, 0));
+}
+
+#[test]
+fn an_unrepaired_gap_on_a_short_route_causes_one_key_frame_request_when_the_hold_ends() {
+    let mut call = camera(&[], 20);
+    call.withhold_frame(9.0);
+    let seen = call.run(3.0);
+    assert!(seen.frozen < 0.85 && call.keyframe_requests() == 1, "{seen:?}");
+}
+
+#[test]
+fn lost_padding_neither_stops_the_video_nor_leaves_a_gap() {
+    for losses in [&[true][..], &[true, false], &[false, true, true]] {
+        let mut call = camera(&[RTX], 50);
+        losses.iter().for_each(|&is_lost| call.pad(is_lost));
+        assert_eq!((call.run(3.0).frozen, call.keyframe_requests()), (0.0, 0), "{losses:?}");
+        assert!(call.viewer.has_consecutive_numbers(), "{losses:?}");
     }
 }

@@ -436,8 +436,9 @@ impl Studio {
     pub(crate) fn restart_encoder(&mut self, layer: usize, repeated: u64) {
         let mut api = self.camera.rtc.direct_api();
         let (ssrc, rtx) = (api.new_ssrc(), api.new_ssrc());
-        api.reset_stream_tx(self.camera.mids[0], Some(RIDS[layer].into()), ssrc, Some(rtx)).unwrap();
-        self.encodings[layer].seq -= repeated;
+        api.remove_stream_tx(self.encodings[layer].ssrc.into());
+        api.declare_stream_tx(ssrc, Some(rtx), self.camera.mids[0], Some(RIDS[layer].into()));
+        self.encodings[layer].seq = self.encodings[layer].seq.wrapping_sub(repeated) & 0xffff; // SRTP begins without a rollover
     }
 
     /// Subscribe sections of peers that never connect to the camera, beside the viewer.
