@@ -423,5 +423,5 @@ def describe_participant(view: ParticipantView) -> ParticipantInfo:
         joined_at=view.joined_at // 1000,
         joined_at_ms=view.joined_at,
         **client_of(view.traits),
-        **profile_of(view.attributes),
+        **profile_of(view.attributes, view.grants),
     )

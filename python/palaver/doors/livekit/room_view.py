@@ -161,7 +161,7 @@ class RoomView:
             joined_at_ms=participant.joined_at,
             permission=permission_of(self._effective_grants(participant)),
             **client_of(participant.traits),
-            **profile_of(participant.attributes),
+            **profile_of(participant.attributes, participant.grants),
         )
 
     def _effective_grants(self, participant: PeerInfo) -> Mapping[str, Any]:
@@ -333,10 +333,12 @@ def disconnect_reason(reason: str, media_loss: MediaLoss | None) -> DisconnectRe
     return DISCONNECT_REASONS.get((reason, media_loss), default)
 
 
-def profile_of(attributes: Mapping[str, str]) -> dict[str, Any]:
+def profile_of(attributes: Mapping[str, str], grants: Mapping[str, Any]) -> dict[str, Any]:
     """Split a participant's attributes into `metadata`, `kind`, `kind_details` and `attributes` of a ParticipantInfo."""
     others = dict(attributes)
     metadata, kind = others.pop(LIVEKIT_METADATA, ""), others.pop(LIVEKIT_KIND, "").upper()
+    if not kind and grants.get("hidden") and grants.get("recorder"):
+        kind = "EGRESS"  # applications would take a node's recorder for a person
     is_known = kind in ParticipantInfo.Kind.keys()  # noqa: SIM118 — an EnumTypeWrapper, not a dictionary
     details = others.pop(LIVEKIT_KIND_DETAILS, "").upper().split(",")
     return {
