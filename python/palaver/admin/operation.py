@@ -10,9 +10,7 @@ from msgspec import Struct
 
 from palaver.admin.schemas import QueryParams
 from palaver.protocol.errors import ProtocolError
-from palaver.protocol.text import (
-    name_violation,
-)
+from palaver.protocol.text import name_violation
 from palaver.protocol.types import Params
 from palaver.rooms.rights import Claims
 

@@ -28,12 +28,7 @@ from palaver.protocol import events
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.codec import split_path
 from palaver.protocol.errors import ExceededLimit, ProtocolError
-from palaver.protocol.text import (
-    broken_rule,
-    in_nfc,
-    name_violation,
-    normalized_dict,
-)
+from palaver.protocol.text import broken_rule, in_nfc, name_violation, normalized_dict
 from palaver.protocol.types import (
     LIVEKIT_KIND,
     LIVEKIT_KIND_DETAILS,

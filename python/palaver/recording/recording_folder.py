@@ -9,7 +9,6 @@ from __future__ import annotations
 import fcntl
 import heapq
 import os
-import re
 import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -26,6 +25,7 @@ from palaver.recording.media_file import MediaFile
 from palaver.recording.part_folder import check_format
 from palaver.storage.documents import with_version
 from palaver.storage.unreadable import set_aside
+from palaver.text.file_names import replace_unsafe, shorten
 
 INDEX: Final = "recording.json"
 SCENES: Final = "scenes.jsonl"
@@ -168,9 +168,7 @@ class RecordingFolder:
         stream: str = "",
     ) -> MediaFile:
         """Create the next file of a participant. `sources` names the video source and the audio source that the file records."""
-        stem = (
-            re.sub(r"[^\w.@-]+", "_", identity).strip("._")[:60].encode()[:180].decode(errors="ignore") or "participant"
-        )
+        stem = shorten(replace_unsafe(identity).strip("._")) or "participant"
         if sources[0] != "camera":
             stem += f"-{sources[0]}"
         file = MediaFile(self._unused_path(stem), start, codec, size)

@@ -21,6 +21,7 @@ from palaver.protocol.types import LIVEKIT_KIND, LIVEKIT_KIND_DETAILS, MAX_ATTRI
 from palaver.protocol.webhooks import SOURCES as WEBHOOK_SOURCES
 from palaver.protocol.webhooks import EventName, TrackSource, WebhookMute
 from palaver.rooms.reserved import REGISTRY, check_not_reserved
+from palaver.text.file_names import replace_unsafe, shorten
 
 SOURCES: Final[tuple[Source, ...]] = get_args(Source)
 OWNER_ENABLED_SOURCES: Final = frozenset({"microphone", "camera"})
@@ -650,4 +651,4 @@ def is_node_recorder(claims: Claims, room: str) -> bool:
 
 def name_in_recording_id(room: str) -> str:
     """Return a room's name for the id of a recording, which is an identity and the name of a folder of at most 255 bytes."""
-    return re.sub(r"[^\w.@-]+", "_", in_nfc(room))[:60].encode()[:230].decode(errors="ignore")
+    return shorten(replace_unsafe(in_nfc(room)), max_bytes=230)

@@ -33,6 +33,7 @@ from palaver.protocol.mixes import (
     format_of,
 )
 from palaver.protocol.object_store import S3Store, key_problem
+from palaver.text.file_names import replace_unsafe, shorten
 
 LAYOUTS: Final[dict[str, Layout]] = {
     "": "grid",
@@ -320,7 +321,7 @@ def _name_in_key(room: str) -> str:
 
 def _name_in_file(room: str) -> str:
     """Return a room's name for a local path. Rooms can share a result, because the mixer numbers a file whose name is taken."""
-    return re.sub(r"[^\w.@-]+", "_", room).lstrip(".")[:60].encode()[:180].decode(errors="ignore") or "room"
+    return shorten(replace_unsafe(room).lstrip(".")) or "room"
 
 
 def _encoding(request: api.RoomCompositeEgressRequest) -> dict[str, Any]:

@@ -8,15 +8,7 @@ from msgspec import UNSET, Meta, UnsetType
 
 from palaver.protocol.methods.conversation import UpdateRoom
 from palaver.protocol.methods.room_admin import LockRoom
-from palaver.protocol.types import (
-    Attributes,
-    CallKind,
-    ChatSetting,
-    Count,
-    ListedPeers,
-    Params,
-    WideName,
-)
+from palaver.protocol.types import Attributes, CallKind, ChatSetting, Count, ListedPeers, Params, WideName
 
 Time = Annotated[float, Meta(ge=0, le=1e11)]
 """Time in seconds since the Unix epoch. The upper limit rejects values that are mistakenly in milliseconds."""
