@@ -14,7 +14,7 @@ import pytest
 from aiohttp import WSServerHandshakeError
 from livekit import api
 from livekit.protocol.models import ClientInfo, DisconnectReason, ParticipantPermission, SubscriptionError
-from livekit.protocol.rtc import LeaveRequest, StreamState
+from livekit.protocol.rtc import LeaveRequest, SignalResponse, StreamState
 
 from harness.clients.entrances import LIVEKIT
 from harness.livekit.client import python_client
@@ -23,7 +23,7 @@ from harness.livekit.scenarios import ROOM, join, ours
 from harness.livekit.server_api import call_api, server_token
 from harness.processes.node import RunningNode, running_node
 from harness.processes.settings import KEY_ID, SECRET
-from harness.suite.waiting import wait_until
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 
 
 @pytest.fixture
@@ -167,6 +167,19 @@ async def test_livekit_simulate_request_makes_the_node_ask_the_client_to_reconne
     async with joined(node, node.token("ann", ROOM)) as ann:
         await send(ann, simulate={scenario: True})
         assert LeaveRequest.Action.Name((await receive(ann, "leave")).leave.action) == action
+
+
+@pytest.mark.parametrize(("protocol", "actions"), [(12, []), (13, [LeaveRequest.RESUME])])
+async def test_draining_node_sends_leave_only_to_livekit_clients_that_would_resume_after_it(
+    node: RunningNode, protocol: int, actions: list[int]
+) -> None:
+    async with joined(node, node.token("ann", ROOM), f"/rtc?protocol={protocol}") as ann:
+        await receive(ann, "join")
+        async with asyncio.timeout(TIMEOUT_SECONDS):
+            draining = asyncio.create_task(node.node.drain(0))
+            messages = [SignalResponse.FromString(frame.data) async for frame in ann]
+            await draining
+        assert [message.leave.action for message in messages if message.HasField("leave")] == actions
 
 
 async def test_livekit_join_abandoned_by_its_client_does_not_replace_the_existing_session(node: RunningNode) -> None:

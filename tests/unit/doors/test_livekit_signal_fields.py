@@ -106,7 +106,7 @@ SUPPORTED = {
         "client_info connection_settings metadata participant_attributes add_track_requests publisher_offer reconnect "
         "participant_sid sync_state"
     ),
-    "ClientInfo": "sdk os device_model browser browser_version client_protocol capabilities",
+    "ClientInfo": "sdk protocol os device_model browser browser_version client_protocol capabilities",
     "ConnectionSettings": "auto_subscribe adaptive_stream auto_subscribe_data_track",
 }
 """Fields that the node fills or honours, by message."""
@@ -131,7 +131,7 @@ DIFFERENT = {
     ),
     "Ping": "rtt",
     "JoinRequest": "reconnect_reason",
-    "ClientInfo": "version protocol os_version address network other_sdks",
+    "ClientInfo": "version os_version address network other_sdks",
     "ConnectionSettings": "subscriber_allow_pause disable_ice_lite",
     "ParticipantPermission": "can_subscribe_metrics can_manage_agent_session",
     "RequestResponse": "trickle mute update_metadata",

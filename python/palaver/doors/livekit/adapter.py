@@ -200,6 +200,7 @@ def _read_separate_parameters(query: Mapping[str, str]) -> JoinRequest:
         browser_version=query.get("browser_version", ""),
         os=query.get("os", ""),
         device_model=query.get("device_model", ""),
+        protocol=max(read_numbers(query.get("protocol", "")), default=0),
         client_protocol=max(read_numbers(query.get("client_protocol", "")), default=0),
         capabilities=[name for name in capabilities if name in CAPABILITIES],
     )

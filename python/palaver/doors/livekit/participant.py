@@ -90,6 +90,8 @@ CANDIDATE_SECONDS: Final = 2.0
 JAVASCRIPT_JOINS: Final = 3
 """Number of times that the join of the JavaScript SDK waits at a busy node. That SDK waits 15 s, but makes only one attempt.
 The SDKs based on Rust make four attempts of 5 s, and the Go SDK one."""
+LEAVE_ACTION_PROTOCOL: Final = 13
+"""First version of LiveKit's protocol whose clients read the `action` of a `leave` message."""
 RECOUNT_SECONDS: Final = 1.0
 """Delay before a client is told new numbers of participants and publishers, in seconds, so that many joins share one message."""
 COUNTED: Final = (events.PeerJoined, events.PeerLeft, events.ProducerAdded, events.ProducerClosed)
@@ -559,6 +561,9 @@ class LiveKitParticipant(ClientEventListener):
         self._socket.finish()
 
     def _send_leave(self, reason: DisconnectReason, action: LeaveRequest.Action) -> None:
+        if action == LeaveRequest.RESUME and 0 < self._client_info.protocol < LEAVE_ACTION_PROTOCOL:
+            self._socket.finish()  # such a client resumes after a close, but would join again after the message
+            return
         can_reconnect = action != LeaveRequest.DISCONNECT
         self._socket.send(SignalResponse(leave=LeaveRequest(reason=reason, action=action, can_reconnect=can_reconnect)))
 
