@@ -252,6 +252,7 @@ class _Recording(TypedDict, total=False):
     delete_uploaded: bool | str
     part_wait_seconds: float | str
     retention_seconds: int | str
+    upload_sources: bool | str
 
 class _Doors(TypedDict, total=False):
     livekit: bool | str
@@ -465,6 +466,7 @@ _Settings = TypedDict(
         "recording.delete_uploaded": bool | str,
         "recording.part_wait_seconds": float | str,
         "recording.retention_seconds": int | str,
+        "recording.upload_sources": bool | str,
         "doors.livekit": bool | str,
         "doors.whip": bool | str,
         "doors.check_origins": bool | str,
@@ -653,6 +655,7 @@ _SettingName: TypeAlias = Literal[
     "recording.delete_uploaded",
     "recording.part_wait_seconds",
     "recording.retention_seconds",
+    "recording.upload_sources",
     "doors.livekit",
     "doors.whip",
     "doors.check_origins",

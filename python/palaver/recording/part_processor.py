@@ -167,18 +167,22 @@ class PartProcessor:
         if part.path and part.images and not has_store:
             _name_images(part, [f"{folder.parent}/{output.file}" for output in mix.image_outputs])
             await run_in_daemon_thread(part_images.copy_images, folder, mix, part)  # may take long on a healthy disk
-        if mix.layout == "none" or (has_store and not requested):  # the sources belong to the result
+        if mix.layout == "none" or (has_store and self._wants_sources(requested)):  # the result includes sources
             await on_disk(folder, _raise_if_gone, folder)
             await _note_absent_files(part, folder)
         if mix.layout == "none" and not await on_disk(folder, _has_media, part, folder):
             raise StepFailed("all media files have been removed from the recording's folder")
+
+    def _wants_sources(self, requested: S3Store | None) -> bool:
+        """Return whether the store gets the participants' files in addition to a mix."""
+        return requested is None and self._settings.recording.upload_sources
 
     def _object_keys(
         self, mix: Mix, part: RecordingPart, folder: Path, requested: S3Store | None
     ) -> tuple[dict[str, str], dict[str, str]]:
         """Return the key for each file to upload, the mix first, and the fallback keys. Raise StepFailed or _MixGone.
 
-        The store of a request gets only the mix and its images, if there is a mix.
+        Without a mix, every store gets the participants' files.
         """
         _raise_if_gone(folder)
         prefix = "" if requested else self._settings.recording.s3_prefix
@@ -196,7 +200,7 @@ class PartProcessor:
             _name_images(part, [prefix + output.key for output in mix.image_outputs])
             for file, key in part_images.named_images(folder, mix, part):
                 keys[str(file)] = key
-        if not (keys and requested):
+        if not keys or self._wants_sources(requested):
             files = [
                 *part_folder.media_files(folder),
                 *folder.glob(part_folder.SCENES_FILE),

@@ -289,6 +289,33 @@ async def test_failed_mix_uploads_its_sources_and_the_operator_repeats_it_and_de
     assert is_audible(store.read("out/friday.ogg"))
 
 
+@pytest.mark.parametrize(
+    ("upload_sources", "sources"), [(True, ["alice.webm", "scenes.jsonl", "recording.json"]), (False, [])]
+)
+async def test_upload_sources_decides_whether_the_bucket_gets_more_than_the_mix(
+    store: ObjectStore, tmp_path: Path, upload_sources: bool, sources: list[str]
+) -> None:
+    prefix = f"sources-{upload_sources}/"
+    recording = {"folder": str(tmp_path), "s3_bucket": BUCKET, "s3_endpoint": store.url, "s3_prefix": prefix}
+    recording |= {"s3_access_key": ACCESS_KEY, "s3_secret": SECRET_KEY, "upload_sources": upload_sources}
+    async with (
+        running_node(recording=recording, **PARTS) as node,
+        speaker(node, "r"),
+        api.LiveKitAPI(http_url(node), KEY_ID, SECRET) as server,
+    ):
+        output = api.EncodedFileOutput(filepath="call.ogg")
+        request = api.RoomCompositeEgressRequest(room_name="r", audio_only=True, file_outputs=[output])
+        id = (await server.egress.start_room_composite_egress(request)).egress_id
+        await wait_for_audio(tmp_path / id.removeprefix("EG_"))
+        await server.egress.stop_egress(api.StopEgressRequest(egress_id=id))
+        await wait_until(lambda: all(mix.is_final for mix in node.node.recorders.mixes.current()), "it has ended")
+        (info,) = (await server.egress.list_egress(api.ListEgressRequest(egress_id=id))).items
+
+    objects = store.client.list_objects_v2(Bucket=BUCKET, Prefix=prefix)["Contents"]
+    names = {Path(stored["Key"]).name for stored in objects}
+    assert (info.status, names) == (api.EGRESS_COMPLETE, {"call.ogg", *sources})
+
+
 @pytest.mark.release  # test_livekit_egress_requests.py shows that no two rooms share a key
 async def test_rooms_with_similar_names_get_their_own_objects_and_local_files(
     store: ObjectStore, tmp_path: Path
