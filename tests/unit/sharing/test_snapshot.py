@@ -97,6 +97,7 @@ def test_every_room_field_is_replicated_or_explicitly_excluded(stage: Stage) -> 
         "timers",
         "disconnected",
         "uncounted",
+        "dependents",
         "message_readers",
         "parts",
         "issued_number",

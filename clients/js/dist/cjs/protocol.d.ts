@@ -481,7 +481,7 @@ export interface JobOffered {
 }
 /** Job of an agent in a room. */
 export interface JobView {
-    /** Id of the job, which is also the identity of the agent. */
+    /** Id of the job, and the identity of the agent unless `identity` is set. */
     id: string;
     agent: string;
     metadata: string;
@@ -496,6 +496,8 @@ export interface JobView {
     state?: "failed" | "running" | "waiting" | null | undefined;
     /** Reason why the last attempt of a failed job has failed. */
     error?: string | undefined;
+    /** Identity that a LiveKit worker has chosen for the agent. */
+    identity?: string | undefined;
 }
 export interface Join {
     room: string;
@@ -919,6 +921,10 @@ export interface ParticipantView {
     traits?: Record<string, string> | undefined;
     /** Name of the participant's media node. Omitted: none yet. */
     mediaNode?: string | undefined;
+    /** Whether this agent with a chosen identity awaits its replacement. */
+    vacant?: boolean | undefined;
+    /** Number of the room's changes. Only in answers for LiveKit's API. */
+    version?: number | undefined;
 }
 /** @deprecated Use `ProducerPauseFlags`. */
 export interface PauseBits extends ProducerPauseFlags {
@@ -1359,6 +1365,8 @@ export interface RoomView {
     mediaNodes?: MediaNodeView[] | undefined;
     /** Number of recorders, which are among `participants`. */
     recorders?: number | undefined;
+    /** Number of agents and recorders, which are among `participants`. */
+    dependents?: number | undefined;
 }
 export interface SdpAnswer {
     transport: string;
@@ -1709,6 +1717,8 @@ export interface WebhookState {
     grants?: Record<string, unknown> | undefined;
     traits?: Record<string, string> | undefined;
     producers?: ProducerInfo[] | undefined;
+    dependents?: number | undefined;
+    version?: number | undefined;
 }
 export interface WebhookTrack {
     /** Producer id. */
