@@ -81,8 +81,12 @@ class EventSender(ABC):
     def is_failing(self) -> bool:
         return bool(self.failure)
 
-    def add(self, number: int, sid: str, created: float) -> None:
-        self.queue.add(number, sid, created)
+    def order_key(self, sid: str, room: str) -> str:
+        """Return the key within which events keep their order. `room` is empty for an event that belongs to no open room."""
+        return sid
+
+    def add(self, number: int, order_key: str, created: float) -> None:
+        self.queue.add(number, order_key, created)
         # Events are dropped in batches, because `drop_until` visits all rooms.
         if len(self.queue) > self._max_queued + self._max_queued // 8:
             self.discarded += self.queue.drop_until(number - self._max_queued)

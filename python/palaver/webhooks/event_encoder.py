@@ -38,6 +38,8 @@ from palaver.rooms.rule_values import RoomOptions
 
 ID_BYTES: Final = 9
 IDS_PER_BLOCK: Final = 256
+NO_ROOM_PREFIX: Final = "ND_"
+"""Prefix of the `sid` of events that belong to no open room."""
 TRACK_TYPES: Final[dict[Kind, TrackType]] = {"audio": "AUDIO", "video": "VIDEO", "data": "DATA"}
 _FIELDS: Final[dict[object, str]] = {
     WebhookLock: "lock",
@@ -93,7 +95,7 @@ class EventEncoder:
         self._for_livekit = for_livekit
         self._metadata: dict[str, str] = {}
         """Metadata of the open rooms at their last event, by room name, which the events at a shutdown repeat."""
-        self._no_room = RoomIncarnation(f"ND_{next(self._random_ids)}", "", 0)
+        self._no_room = RoomIncarnation(f"{NO_ROOM_PREFIX}{next(self._random_ids)}", "", 0)
         """Stand-in room incarnation, which provides the `sid` and sequence numbers of events that belong to no open room."""
 
     def encode(self, observed: RoomChangeEvent) -> JournalRecord:

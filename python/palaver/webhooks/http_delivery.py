@@ -79,6 +79,11 @@ class HttpEventSender(EventSender):
         finally:
             await self._client.close()
 
+    def order_key(self, sid: str, room: str) -> str:
+        # Applications that go by a room's name would take a late room_finished for the end of the next meeting.
+        # If refused events are never skipped, one of them would block that meeting, too.
+        return room if room and self._skips_refused else sid
+
     async def _send(self, body: bytes) -> str | None:
         return await self._send_to(self._url, self._sign, body)
 

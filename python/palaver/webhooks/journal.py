@@ -22,7 +22,7 @@ from palaver.errors import StartError
 from palaver.rooms.observer import RoomIncarnation
 from palaver.storage.database import closing_on_error, open_database
 from palaver.storage.file_owner import explain_file_error
-from palaver.webhooks.event_encoder import JournalRecord
+from palaver.webhooks.event_encoder import NO_ROOM_PREFIX, JournalRecord
 
 log = logging.getLogger(__name__)
 
@@ -115,6 +115,15 @@ class Journal:
         return self._database.execute(
             "SELECT number, life, created FROM pending JOIN events USING (number) WHERE url = ? ORDER BY number", (url,)
         ).fetchall()
+
+    def room_of(self, sid: str) -> str:
+        """Return the name of an incarnation's room, or an empty string for the events that belong to no open room."""
+        row = self._database.execute(
+            "SELECT json_extract(CAST(body AS TEXT), '$.room.name') FROM events "
+            "WHERE life = ? AND json_valid(CAST(body AS TEXT)) LIMIT 1",
+            (sid,),
+        ).fetchone()
+        return "" if row is None or sid.startswith(NO_ROOM_PREFIX) else row[0] or ""
 
     def body(self, number: int) -> bytes | None:
         """Return the encoded event with this number, or None if it has been dropped."""

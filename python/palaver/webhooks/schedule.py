@@ -38,7 +38,7 @@ class _Event(Struct, gc=False):
 
 
 class _RoomQueue(Struct):
-    incarnation: str
+    order_key: str
     events: deque[_Event] = field(default_factory=deque)
     position: int = 0
     """Index of the event that is in progress or next. Above 0, the event is a probe."""
@@ -88,12 +88,12 @@ class DeliveryQueue:
         """Return the creation time of the oldest queued event, or None."""
         return min((room.events[0].created for room in self._rooms.values() if room.events), default=None)
 
-    def add(self, number: int, incarnation: str, created: float) -> None:
-        """Queue an event. Numbers must be ascending. `created` is in seconds since the Unix epoch."""
+    def add(self, number: int, order_key: str, created: float) -> None:
+        """Queue an event behind those with the same `order_key`, whose numbers must be lower. `created` is a Unix time."""
         self._length += 1
-        room = self._rooms.get(incarnation)
+        room = self._rooms.get(order_key)
         if room is None:
-            room = self._rooms[incarnation] = _RoomQueue(incarnation)
+            room = self._rooms[order_key] = _RoomQueue(order_key)
             self._ready.append(room)
         elif room.needs_probe:
             self._end_backoff(room)
@@ -102,8 +102,8 @@ class DeliveryQueue:
     def take_next(self, now: float) -> int | None:
         """Return the number of the next event to send, or None if none is due."""
         while self._retries and self._retries[0][0] <= now:
-            due, incarnation = heapq.heappop(self._retries)
-            if (room := self._rooms.get(incarnation)) is not None and room.retry_at == due:
+            due, order_key = heapq.heappop(self._retries)
+            if (room := self._rooms.get(order_key)) is not None and room.retry_at == due:
                 self._end_backoff(room)
         while self._ready:
             room = self._ready.popleft()
@@ -115,7 +115,7 @@ class DeliveryQueue:
                 self._begin_backoff(room, now)
                 room.needs_probe = True
             else:  # all events of this room were dropped by `drop_until`
-                del self._rooms[room.incarnation]
+                del self._rooms[room.order_key]
         return None
 
     def next_due(self) -> float | None:
@@ -148,7 +148,7 @@ class DeliveryQueue:
         if room.events:
             self._ready.append(room)
         else:
-            del self._rooms[room.incarnation]
+            del self._rooms[room.order_key]
 
     def refused(self, number: int, now: float, wall: float, attempts: int) -> bool:
         """Note that the receiver has refused an event, and return True if the event is discarded.
@@ -190,9 +190,9 @@ class DeliveryQueue:
 
     def drop_until(self, number: int) -> int:
         """Drop the events up to the given number, except those being sent. Return how many were dropped."""
-        before, in_progress = self._length, {room.incarnation for room in self._in_progress.values()}
+        before, in_progress = self._length, {room.order_key for room in self._in_progress.values()}
         for room in self._rooms.values():
-            room.drop_until(number, keeps_current=room.incarnation in in_progress)
+            room.drop_until(number, keeps_current=room.order_key in in_progress)
         self._length = sum(len(room.events) for room in self._rooms.values())
         return before - self._length
 
@@ -200,7 +200,7 @@ class DeliveryQueue:
         room.position = 0
         room.failures += 1
         room.retry_at = now + backoff(room.failures, self._random())
-        heapq.heappush(self._retries, (room.retry_at, room.incarnation))
+        heapq.heappush(self._retries, (room.retry_at, room.order_key))
 
     def _end_backoff(self, room: _RoomQueue) -> None:
         room.retry_at, room.needs_probe = None, False

@@ -10,6 +10,7 @@ import sqlite3
 import time
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from contextlib import suppress
+from functools import cache
 from pathlib import Path
 from typing import Final, NamedTuple, TypeVar
 
@@ -76,6 +77,13 @@ class _EventId(Struct):
 
 
 _id_of: Final = msgspec.json.Decoder(_EventId).decode
+
+
+class _UnsentEvent(NamedTuple):
+    number: int
+    order_key: str
+    created: float
+    delivery: EventSender
 
 
 class _RetainedEvent(Struct):
@@ -203,12 +211,14 @@ class WebhookService:
         self._interrupted = {incarnation.room: incarnation for incarnation in journal.unfinished()}
         """Room incarnations that were open when the node crashed, by room. Kept until it is known whether another node
         continues them."""
-        self._unconfirmed: dict[str, list[tuple[EventSender, int, float]]] = {}
+        self._unconfirmed: dict[str, list[_UnsentEvent]] = {}
         """Unsent events from before a crash, by the `sid` of their room incarnation, oldest first for each receiver. They are
         held back, because the node that took over their room may have sent them since."""
+        room_of = cache(journal.room_of)
         for delivery in self._deliveries:
             for number, sid, created in journal.pending(delivery.receiver):
-                self._unconfirmed.setdefault(sid, []).append((delivery, number, created))
+                event = _UnsentEvent(number, delivery.order_key(sid, room_of(sid)), created, delivery)
+                self._unconfirmed.setdefault(sid, []).append(event)
         self._retention = UndeliveredEventRetainer(len(self._deliveries))
         self._egress_deliveries = {
             receiver.queue: EgressEventSender(receiver, egress_format, settings, self._read_event, self._mark_done)
@@ -282,17 +292,16 @@ class WebhookService:
     async def _drop_unconfirmed(self, sid: str, sent_ids: Collection[str]) -> None:
         """Drop the held-back events of a room incarnation that another node has sent since the crash."""
         for event in self._unconfirmed.get(sid, [])[:]:
-            delivery, number, _ = event
-            body = await self._read_event(number)
+            body = await self._read_event(event.number)
             if body is not None and _id_of(body).id in sent_ids and event in self._unconfirmed.get(sid, ()):
                 self._unconfirmed[sid].remove(event)
-                self._mark_done((delivery.receiver, number))
+                self._mark_done((event.delivery.receiver, event.number))
 
     def _release_unconfirmed(self, sids: list[str]) -> None:
         """Queue the held-back events of these room incarnations for delivery."""
-        for sid in sids:
-            for delivery, number, created in self._unconfirmed.pop(sid, ()):
-                delivery.add(number, sid, created)
+        events = [event for sid in sids for event in self._unconfirmed.pop(sid, ())]
+        for event in sorted(events, key=lambda event: event.number):
+            event.delivery.add(event.number, event.order_key, event.created)
 
     async def _release_unconfirmed_later(self) -> None:
         await asyncio.sleep(MAX_UNCONFIRMED_SECONDS)
@@ -482,7 +491,8 @@ class WebhookService:
             self._events_stored = asyncio.Event()
         for delivery in self._deliveries:
             for record in records:
-                delivery.add(record.number, record.incarnation.sid, record.created)
+                order_key = delivery.order_key(record.incarnation.sid, record.incarnation.room)
+                delivery.add(record.number, order_key, record.created)
         for record in records:
             for queue in record.egress_queues:
                 self._egress_deliveries[queue].add(record.number, mix_of(record.body).id, record.created)

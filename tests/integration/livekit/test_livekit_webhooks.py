@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import signal
+from contextlib import AsyncExitStack
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -116,6 +118,24 @@ async def test_later_webhooks_wait_unless_a_refusal_may_be_skipped(status, setti
         await receiver.wait_for_events(refused=2)
         receiver.statuses.clear()
         assert [event["event"] for event in await receiver.wait_for_events(taken=6)] == CALL_EVENTS
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+async def test_webhooks_of_a_new_meeting_follow_those_of_the_last_one_in_its_room(tmp_path, restarts) -> None:
+    async with webhook_receiver() as receiver, AsyncExitStack() as stack:
+        webhooks = {"urls": (receiver.url,), "key": KEY_ID, "format": "livekit"}
+        start = partial(running_node, webhooks=webhooks, node={"state_dir": str(tmp_path)}, media={"embedded": False})
+        node = await stack.enter_async_context(start())
+        receiver.statuses["room_finished"] = 503
+        await join_publish_and_leave(node)
+        await receiver.wait_for_events(refused=1)
+        if restarts:
+            await stack.aclose()
+            node = await stack.enter_async_context(start())
+        await join_publish_and_leave(node)
+        await receiver.wait_for_events(refused=len(receiver.refused) + 1)
+        receiver.statuses.clear()
+        assert [event["event"] for event in await receiver.wait_for_events(taken=12)] == CALL_EVENTS * 2
 
 
 async def test_receiver_that_refuses_everything_for_a_while_gets_all_webhooks_afterwards() -> None:
