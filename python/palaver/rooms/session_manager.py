@@ -672,7 +672,7 @@ class SessionManager:
             return
         seconds = None if room.plan is None else room.plan.closing_delay
         seconds = self.settings.rooms.empty_seconds if seconds is None else seconds
-        if seconds > waited and not self.capacity.is_draining:
+        if seconds > waited and not self.capacity.is_ending(room.id):
             self.room_timers.set(room, "empty", self.now() + seconds - waited)
         else:
             self._discard_room(room)

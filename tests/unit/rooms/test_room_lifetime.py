@@ -123,6 +123,18 @@ def test_livekit_room_outlasts_a_reload_during_the_loss_of_its_owner() -> None:
     assert not rooms
 
 
+@pytest.mark.parametrize("nodes", ["a", "ab"])
+def test_room_that_empties_during_a_drain_waits_if_another_node_can_take_it(nodes: str) -> None:
+    cluster = Cluster(*nodes)
+    ada = cluster.connect_at("a")
+    ada.join(token=cluster.token("ada"), dataPackets=True)
+    sessions = cluster.nodes[cluster.owner()].plane.sessions
+    sessions.capacity.is_draining = True
+    ada.call("leave")
+    cluster.advance(1)
+    assert bool(sessions.rooms) == (nodes == "ab")
+
+
 def test_room_that_has_lost_all_copies_reopens_without_auto_create_until_it_ends() -> None:
     cluster = Cluster("a", "b", "c", settings=node_settings(rooms={"auto_create": False}))
     cluster.connect_at("a").join(token=cluster.token("ada", roomCreate=True))
