@@ -12,7 +12,9 @@ from palaver.settings.keys import is_pem
 
 MAX_EGRESS_WEBHOOKS: Final = 4
 """Maximum number of webhooks of one egress. A node has this many queues for each allowed origin."""
-NOT_ALLOWED: Final = "the URL of the webhook is not allowed: add it, without its query, to webhooks.egress_allowed_urls"
+NOT_ALLOWED: Final = (
+    "the URL of the webhook is not allowed: add it, without its query, to webhooks.egress_allowed_urls, and restart"
+)
 NO_SECRET: Final = "the signing_key of the webhook, or else webhooks.key, must be the id of a secret in auth.keys"
 _URL: Final = re.compile(r"(https?://[\w.:\[\]-]+)(/[^?#\x00-\x20]*)?(?:\?[^#\x00-\x20]*)?", re.ASCII)
 """Pattern of a URL without credentials and fragment. The groups are the origin and the path."""
