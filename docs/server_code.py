@@ -54,7 +54,7 @@ class VideoGrants(Result):
     destination_room: str = ""
 
 
-class TokenClaims(Result, rename={"room_config": "roomConfig"}):
+class TokenClaims(Result, rename={"kind_details": "kindDetails", "room_config": "roomConfig"}):
     """Claims of a token, as docs/tokens.md describes them.
 
     Nodes read claims from a plain dict, so they have no Struct for this type.
@@ -74,6 +74,7 @@ class TokenClaims(Result, rename={"room_config": "roomConfig"}):
     attributes: dict[str, str] = {}
     metadata: str = ""
     kind: str = ""
+    kind_details: list[str] = []
     call: CallKind | None = None
     room_config: dict[str, Any] = {}
     chaos: bool = False

@@ -57,6 +57,7 @@ class TokenClaims(TypedDict):
     attributes: NotRequired[dict[str, str]]
     metadata: NotRequired[str]
     kind: NotRequired[str]
+    kindDetails: NotRequired[list[str]]
     call: NotRequired[Literal["node", "p2p"]]
     roomConfig: NotRequired[dict[str, Any]]
     chaos: NotRequired[bool]

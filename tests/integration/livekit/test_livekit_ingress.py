@@ -136,7 +136,7 @@ async def test_livekit_ingress_with_unsupported_options_is_refused_with_the_name
             ({"audio": {"source": api.TrackSource.CAMERA}}, b"audio.source"),
             ({"audio": {"name": "a\nb"}}, b"audio.name"),
             ({"participant_identity": ""}, b"participant_identity"),
-            ({"participant_identity": "x" * 200}, b"identity"),
+            ({"participant_identity": "x" * 257}, b"identity"),
             ({"participant_name": "x" * 2000}, b"participant_name"),
             ({"participant_metadata": "x" * 9000}, b"8192 bytes"),
             ({"room_name": "agents:bot"}, b"reserved"),
