@@ -18,6 +18,10 @@ from palaver.server import make_token
 
 STEERED, MOVED_LATE = "palaver_gateway_steered_sockets_total", "palaver_gateway_late_moved_sockets_total"
 FULL, RESUMED = (f'palaver_gateway_tls_handshakes_total{{kind="{kind}"}}' for kind in ("full", "resumed"))
+FETCH_TICKETS = """(url) => new Promise((resolve, reject) => {
+    const socket = new WebSocket(url, "palaver.v1");
+    Object.assign(socket, { onopen: () => socket.close(), onclose: resolve, onerror: reject });
+})"""
 
 
 def room_token(identity: str) -> str:
@@ -58,6 +62,9 @@ async def test_own_clients_are_steered_resume_tls_and_take_the_fast_path(meeting
 
         # A page loads its files over several connections at once, of which an unknown number resume.
         clients = [await BrowserClient.load(person.page, url) for person, url in zip(people, urls, strict=True)]
+        # A spare connection, which Chromium never reads, may use up a TLS ticket without getting a new one.
+        for person, url in zip(people, urls, strict=True):
+            await person.page.evaluate(FETCH_TICKETS, url)
         before = await assert_metrics(side_ports, {})
         for name, client in zip(("eve", "finn"), clients, strict=True):
             assert await client.call_method("join", {"room": "chat", "token": room_token(name)}) is None
