@@ -15,7 +15,7 @@ from typing import Any, TypeVar
 import pytest
 
 from harness.networks.ports import free_port
-from harness.suite.waiting import TIMEOUT_SECONDS
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.core import (
     ArgumentError,
     AsyncCluster,
@@ -122,8 +122,7 @@ async def test_async_cluster_broadcast_waits_for_a_slow_reader_and_loses_nothing
             await sender.broadcast(payload)
 
     sending = asyncio.create_task(send_all())
-    await asyncio.sleep(0)  # the task runs until the log is full
-    assert await sender.flush(0.05) == [reader.node_id]
+    assert await wait_until(lambda: sender.flush(0.05), "the reader is behind") == [reader.node_id]
     assert not sending.done()
     assert [event.payload for event in await read(reader, BroadcastReceived, len(payloads))] == payloads
     await sending
