@@ -193,7 +193,7 @@ MEASURE = @$(BIN)/python -m benches.program $@ $(if $(EARLIER),--earlier $(EARLI
 bench: $(VENV)/.release ## measure the costs and rates of a node beside Centrifugo, in about six minutes once built; writes tables and a chart to target/bench
 	$(MEASURE)
 
-bench-page: $(VENV)/.release ## measure all tables of the manual at one commit, in about an hour (needs root, ip, nft, go, node, chromium; ARGS=bench-rooms repeats one)
+bench-page: $(VENV)/.release ## measure all tables of the manual at one commit, in about 80 minutes (needs root, ip, nft, go, node, chromium; ARGS=bench-rooms repeats one)
 	@$(BIN)/python -m benches.all_tables $(ARGS)
 
 bench-signaling: $(VENV)/.release ## measure the cost of each signaling message and of its steps (pytest-benchmark)

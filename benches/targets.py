@@ -56,7 +56,7 @@ BENCHMARKS: Final = {
     "bench-hold": Benchmark("-m benches.rooms.people --hold=100000", 12, "--write", quick=None),
     "bench-turn": Benchmark("-m benches.media.turn_relay", 1, "--write"),
     "bench-networks": Benchmark("-m benches.networks.real_networks", 6, "--write", "--quick --only drop,network"),
-    "bench-senders": Benchmark("-m benches.networks.poor_senders", 11, "--write", "--quick --conditions loss1"),
+    "bench-senders": Benchmark("-m benches.networks.poor_senders", 16, "--write", "--quick --conditions loss1"),
     "bench-agents": Benchmark("-m benches.calls.voice_takeover", 2, "--write", quick=None),
     "bench-cluster": Benchmark("-m benches.gossip.compare_cluster", 2, "--write"),
     "bench-core": Benchmark("-m benches.gossip.compare_core", 4, "--write"),

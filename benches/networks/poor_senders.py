@@ -41,8 +41,8 @@ LEGS: Final = {"uplink": "Sender's link", "pipe": "Pipe", "downlink": "Viewer's 
 EXPECTED_POOR: Final = {"uplink": "sender", "pipe": "nobody", "downlink": "viewer"}
 """Participant who should be rated poor, by the lossy leg."""
 QUICK_SCALE: Final = 0.2
-CPU_SHARE: Final = 0.75
-"""Share of the machine's processors that simultaneous calls may use by default."""
+CPU_SHARE: Final = 0.5
+"""Share of the processors that simultaneous calls may use by default. On a slow machine, they need half as much again."""
 
 
 class Figure(NamedTuple):
