@@ -175,8 +175,10 @@ def measure_killed_node(amount: WorkAmount) -> Iterator[Row]:
     yield measure_resumes(amount)
     wrong = events = 0
     for failure in FAILURES:
+        # One Python process may need longer for a thousand TLS handshakes than the nodes keep the sessions.
+        keeps_sockets = len(HOSTS) - 1 not in failure.homes
         with ExitStack() as stack:
-            nodes = LoadedCluster(stack, 3, tls=True)
+            nodes = LoadedCluster(stack, len(HOSTS), tls=keeps_sockets)
             stack.callback(os.kill, nodes.all[-1].pid, signal.SIGKILL)  # a frozen process does not react to SIGTERM
             found = run(measure_outage(nodes, failure, amount.seats))
         # After a silent failure, clients get a snapshot instead of the missed events.
@@ -186,8 +188,7 @@ def measure_killed_node(amount: WorkAmount) -> Iterator[Row]:
         pauses = sorted(found.pauses)
         p99 = pauses[len(pauses) * 99 // 100]
         row = pause_row(f"{failure.what}: pause of requests", p99, median(pauses), found.client_seconds, failure.bars)
-        # After the loss of their home, these clients mostly wait for their own TLS handshakes.
-        yield row._replace(is_published=len(nodes.all) - 1 not in failure.homes)
+        yield row._replace(is_published=keeps_sockets)
     yield row_with_verdict("events lost or duplicated by the kills", wrong, "d", 0, 0, f" of {events:,}")
 
 
