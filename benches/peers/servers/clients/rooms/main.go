@@ -177,6 +177,8 @@ func (p *person) read(listed chan<- string) {
 			switch _, text, isMessage := bytes.Cut(line, []byte(marker)); {
 			case isMessage:
 				countDelivery(text)
+			case !hasJoined && bytes.Contains(line, []byte(`"busy":true`)):
+				p.repeatJoin(line)
 			case bytes.Contains(line, []byte(`"error":`)):
 				commands.Fail("a request was refused: %s", line)
 			case !hasJoined && bytes.Contains(line, []byte(`"id":2,`)):
@@ -197,6 +199,19 @@ func (p *person) read(listed chan<- string) {
 			}
 		}
 	}
+}
+
+func (p *person) sendJoin() {
+	p.write(fmt.Appendf(nil, server.join, p.room.name, p.room.token(p.name)))
+}
+
+// repeatJoin sends the join again after the delay that a busy node has named. The wait and the node's work count in the figures.
+func (p *person) repeatJoin(refusal []byte) {
+	var reply struct {
+		Error struct{ Data struct{ AfterMs int } }
+	}
+	commands.Check(json.Unmarshal(refusal, &reply))
+	time.AfterFunc(time.Duration(reply.Error.Data.AfterMs)*time.Millisecond, p.sendJoin)
 }
 
 func countDelivery(text []byte) {
@@ -275,7 +290,7 @@ func (r *room) addPerson() {
 	newcomer := &person{name: fmt.Sprintf("%s-person-%d", r.name, len(r.people)), room: r, socket: socket}
 	listed := make(chan string, 1)
 	go newcomer.read(listed)
-	newcomer.write(fmt.Appendf(nil, server.join, r.name, r.token(newcomer.name)))
+	newcomer.sendJoin()
 	select {
 	case list := <-listed:
 		if len(r.people) > 0 && !strings.Contains(list, r.people[0].name) {
