@@ -48,6 +48,12 @@ class TurnShare:
                 self._fill_places()
 
     def _fill_places(self) -> None:
+        """Wake the next group of tasks, once the previous group has continued.
+
+        A task that was woken earlier would run before the polling ones in every turn, and could starve them.
+        """
+        if self._polling:
+            return
         while self._sleeping and self._polling < MAX_POLLING:
             *_, place = heapq.heappop(self._sleeping)
             if not place.cancelled():

@@ -47,3 +47,18 @@ async def test_waiting_tasks_of_lower_rank_go_first_and_cancelled_ones_free_thei
     await asyncio.wait(tasks)
     assert len(handled) == 2 * MAX_POLLING + 3
     assert max(handled.index(1), handled.index(5)) <= MAX_POLLING + 1
+
+
+@pytest.mark.parametrize("per_turn", [1, 2, 5])
+async def test_no_waiting_task_is_overtaken_while_further_ones_keep_arriving(per_turn: int) -> None:
+    handled, numbers = [], iter(range(20 * MAX_POLLING))
+    share = TurnShare(clock=lambda: len(handled), seconds=per_turn)
+
+    async def client() -> None:
+        for number in numbers:
+            await share.wait()
+            handled.append(number)
+            await asyncio.sleep(0)
+
+    await asyncio.gather(*(client() for _ in range(3 * MAX_POLLING)))
+    assert handled == sorted(handled)
