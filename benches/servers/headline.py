@@ -60,6 +60,8 @@ FEW_CORES: Final = "Rates of workers and clusters need a machine with eight core
 INTERRUPTED: Final = "ended before it was measured"
 QUICK_RUN: Final = "**This is a run with `--quick`**, whose figures mean nothing."
 DEBUG_BUILD: Final = "**This is a debug build**, whose figures mean nothing. `make bench` installs the optimized one."
+CENTRIFUGO_GAP: Final = "close 3010"
+"""Text of the close by which Centrifugo reports a gap in a channel's messages. The benchmark's clients cannot reconnect."""
 BUSY_SHARE: Final = 0.1
 """Share of the processors that other processes may use while a machine counts as quiet."""
 
@@ -84,12 +86,23 @@ def measure_baselines(callers: Path, amount: baselines.WorkAmount, folder: Path)
     return f"\n## Costs beside plain baselines\n\n{text}\n\n![ratios](report.png)\n"
 
 
+def measure_staying(run: MachineRun) -> None:
+    """Measure the running calls, and do so once more if Centrifugo has closed a socket to make its client recover messages."""
+    try:
+        run.staying()
+    except WorkMissing as error:
+        if CENTRIFUGO_GAP not in str(error):
+            raise
+        print_progress(f"staying is repeated ({reason_of(error)})")
+        run.staying()
+
+
 def measure_part(run: MachineRun, part: str) -> None:
     if part == "calls":
         run.calls()
         return
     if part == "staying":
-        run.staying()
+        measure_staying(run)
         return
     run.costs(part)
     if part == "node" or run.machine.has_core_per_process:
