@@ -16,6 +16,7 @@ from __future__ import annotations
 import ctypes
 import mmap
 import sys
+import sysconfig
 from array import array
 from collections.abc import Iterator
 from itertools import repeat
@@ -23,7 +24,7 @@ from operator import attrgetter
 from pathlib import Path
 from typing import Final, NamedTuple
 
-NEWEST_PYTHON: Final = (3, 14)
+NEWEST_PYTHON: Final = (3, 15)
 """Latest version of Python with which this module has been tested."""
 ARENA_BYTES: Final = 1024 * 1024
 POOL_BYTES: Final = 16 * 1024
@@ -61,7 +62,8 @@ def can_park_pools() -> bool:
     """Return whether this is Linux with a known 64-bit CPython, whose allocator is neither replaced nor wrapped."""
     is_known = sys.version_info[:2] <= NEWEST_PYTHON and sys.maxsize > 2**32 and not sys.abiflags
     allocator_name = getattr(ctypes.PyDLL(None), "_PyMem_GetCurrentAllocatorName", None)
-    if not is_known or allocator_name is None:
+    has_huge_pages = sysconfig.get_config_var("PYMALLOC_USE_HUGEPAGES")  # no part of such a page can be discarded
+    if not is_known or has_huge_pages or allocator_name is None:
         return False
     allocator_name.restype = ctypes.c_char_p
     return allocator_name() == b"pymalloc" and mmap.PAGESIZE <= POOL_BYTES and _STATM.exists()
