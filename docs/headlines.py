@@ -158,8 +158,9 @@ def readme_core() -> str:
     """Return the core's table, and its rate of broadcasts."""
     paragraphs = [_headline_table("the gossip core", CORE_HEADLINES)]
     if rate := row_of("broadcasts", "… messages of 100 B a second").get("Palaver"):
+        rounded = round(int(rate.split()[0].replace(",", "")), -3)
         paragraphs.append(
-            f"One process broadcasts {rate.split()[0]} messages of 100 B a second to four readers on the same machine."
+            f"One process broadcasts {rounded:,} messages of 100 B a second to four readers on the same machine."
         )
     return "\n\n".join(paragraphs)
 
@@ -183,8 +184,14 @@ def _headline_table(subject: str, quantities: Iterable[Quantity]) -> str:
     for quantity in quantities:
         for ours, theirs, ratio, verdict in quantity.comparisons():
             result = verdict if verdict == "level" else f"{verdict} ({ratio} ×)"
-            rows.append([quantity.link(DOCS.parent), ours, f"{quantity.rival}: {theirs}", result])
+            cells = _in_milliseconds(ours), f"{quantity.rival}: {_in_milliseconds(theirs)}", result
+            rows.append([quantity.link(DOCS.parent), *cells])
     return _table([subject, "Palaver", "beside", "Palaver is"], rows)
+
+
+def _in_milliseconds(figure: str) -> str:
+    """Return a figure such as "121,000 µs" in milliseconds, and any other unchanged."""
+    return figure.replace(",000 µs", " ms")
 
 
 def _table(head: list[str], rows: list[list[str]]) -> str:
