@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from palaver.sharing.voters import is_majority, lineage_of, merge_groups, voters_among
+from palaver.sharing.voters import ClusterId, is_majority, lineage_of, merge_groups, voters_among
 from palaver.sharing.voting.consensus import Consensus
 
 DOUBT_SECONDS: Final = 6.0
@@ -27,8 +27,8 @@ class Recovery:
         self._consensus = consensus
         self._clock = clock
         self.is_busy = False
-        self._doubt = "", 0
-        """Latest reason to doubt the log, and the log's term at that time."""
+        self._doubt: tuple[str, ClusterId | None, int] = "", None, 0
+        """Latest reason to doubt the log, and the log's generation and term at that time."""
         self._doubted_since = self._doubted_until = 0.0
         self.dismissed: set[int] = set()
         """Missing voters that have ended for good, by the operator's word."""
@@ -55,8 +55,9 @@ class Recovery:
     def _has_lasted(self, doubt: str, term: int) -> bool:
         """Record a doubt. Short pauses count as part of it, because a machine that discards its log is absent for one write."""
         now, patience = self._clock(), DOUBT_SECONDS + DOUBT_WRITES * self._consensus.write_seconds
-        if (doubt, term) != self._doubt or now > self._doubted_until + patience / 3:
-            self._doubt, self._doubted_since = (doubt, term), now
+        current = doubt, self._consensus.cluster, term
+        if current != self._doubt or now > self._doubted_until + patience / 3:
+            self._doubt, self._doubted_since = current, now
         self._doubted_until = now
         return now >= self._doubted_since + patience
 
