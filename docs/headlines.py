@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 
 DOCS: Final = Path(__file__).parent
 VERDICTS: Final = ("better", "level", "worse")
+FOOTNOTE_MARK: Final = "‡"
 
 
 class Comparison(NamedTuple):
@@ -141,7 +142,7 @@ def row_of(section: str, label: str) -> dict[str, str]:
 
 def readme_node() -> str:
     """Return the node's table, the warnings of `make bench`, and the pause after the loss of a machine."""
-    paragraphs = [_headline_table("the node", NODE_HEADLINES), *text_of("costs").strip().split("\n\n")[2:]]
+    paragraphs = [headline_table("the node", NODE_HEADLINES), *text_of("costs").strip().split("\n\n")[2:]]
     pauses = [row_of("networks", label).get("Palaver", "") for label in ("Production cluster", "… if the pages")]
     if all(pauses):
         usual, with_proxy = (pause.split()[0] for pause in pauses)
@@ -156,7 +157,7 @@ def readme_node() -> str:
 
 def readme_core() -> str:
     """Return the core's table, and its rate of broadcasts."""
-    paragraphs = [_headline_table("the gossip core", CORE_HEADLINES)]
+    paragraphs = [headline_table("the gossip core", CORE_HEADLINES)]
     if rate := row_of("broadcasts", "… messages of 100 B a second").get("Palaver"):
         rounded = round(int(rate.split()[0].replace(",", "")), -3)
         paragraphs.append(
@@ -179,19 +180,27 @@ def fill(text: str) -> str:
     return textwrap.fill(text, 140, break_long_words=False, break_on_hyphens=False)
 
 
-def _headline_table(subject: str, quantities: Iterable[Quantity]) -> str:
-    rows = []
+def headline_table(subject: str, quantities: Iterable[Quantity]) -> str:
+    """Return a table of the README, followed by the footnotes of its figures."""
+    rows, footnotes = [], []
     for quantity in quantities:
-        for ours, theirs, ratio, verdict in quantity.comparisons():
+        for *figures, ratio, verdict in quantity.comparisons():
+            ours, theirs = _in_readable_unit(figures)
             result = verdict if verdict == "level" else f"{verdict} ({ratio} ×)"
-            cells = _in_milliseconds(ours), f"{quantity.rival}: {_in_milliseconds(theirs)}", result
-            rows.append([quantity.link(DOCS.parent), *cells])
-    return _table([subject, "Palaver", "beside", "Palaver is"], rows)
+            rows.append([quantity.link(DOCS.parent), ours, f"{quantity.rival}: {theirs}", result])
+            if FOOTNOTE_MARK in ours + theirs:
+                footnotes += re.findall(f"^{FOOTNOTE_MARK} .*", text_of(quantity.section), re.MULTILINE)
+    return "\n\n".join([_table([subject, "Palaver", "beside", "Palaver is"], rows), *dict.fromkeys(footnotes)])
 
 
-def _in_milliseconds(figure: str) -> str:
-    """Return a figure such as "121,000 µs" in milliseconds, and any other unchanged."""
-    return figure.replace(",000 µs", " ms")
+def _in_readable_unit(figures: list[str]) -> list[str]:
+    """Return the figures of one row in the same unit: milliseconds if one has 10,000 µs or more."""
+    if not any(re.search(r"\d\d,\d{3} µs", figure) for figure in figures):
+        return figures
+    return [
+        re.sub(r"([\d,]+) µs", lambda time: f"{int(time[1].replace(',', '')) / 1000:g} ms", figure)
+        for figure in figures
+    ]
 
 
 def _table(head: list[str], rows: list[list[str]]) -> str:

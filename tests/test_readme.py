@@ -70,6 +70,29 @@ def test_comparison_has_a_winner_only_if_its_range_excludes_one(
     assert costs[1] == ("1", "2", "0.50", "better")
 
 
+def test_headline_has_one_unit_and_the_footnote_of_its_figures(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    headlines = import_program("headlines", "docs")
+    (tmp_path / "benchmarks.md").write_text(
+        "## Work\n"
+        "<!-- work -->\n"
+        "|  | Palaver | Rival | ratio |\n"
+        "| call | 150,000 µs | 84,800 µs | 1.8 |\n"
+        "| join | 1,330 µs | 961 µs | 1.4 |\n"
+        "| messages | 400 ‡ | 100 | 4.0 |\n"
+        "\n"
+        "‡ Possibly limited by the clients.\n"
+        "<!-- /work -->"
+    )
+    monkeypatch.setattr(headlines, "DOCS", tmp_path)
+    call, join, messages = (headlines.Quantity("", "work", label, "Rival") for label in ("call", "join", "messages"))
+
+    costs = headlines.headline_table("the node", [call, join])
+    assert "| 150 ms | Rival: 84.8 ms |" in costs
+    assert "| 1,330 µs | Rival: 961 µs |" in costs
+    assert "‡" not in costs
+    assert headlines.headline_table("the node", [messages]).endswith("|\n\n‡ Possibly limited by the clients.")
+
+
 def prose(page: Path) -> str:
     """A page without its blocks of code, in which `#` and `](` mean something else."""
     return re.sub(r"^```.*?^```", "", page.read_text("utf-8"), flags=re.DOTALL | re.MULTILINE)
