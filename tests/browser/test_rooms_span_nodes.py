@@ -27,6 +27,18 @@ LISTENING = """{
     }).observe(document.body, { subtree: true, childList: true, characterData: true }));
 }"""
 """Keeps what the page says of its connections, however short."""
+RECORD_MESSAGES = """{
+    globalThis.messages = [];
+    globalThis.WebSocket = class extends WebSocket {
+        constructor(...options) {
+            super(...options);
+            this.addEventListener("message", ({ data }) => messages.push(String(data)));
+        }
+    };
+}"""
+WAIT_FOR_MESSAGE = """async (text) => {
+    while (!messages.some((message) => message.includes(text))) await new Promise((resolve) => setTimeout(resolve, 50));
+}"""
 
 
 def link(node: ClusterNode, identity: str) -> str:
@@ -87,6 +99,26 @@ async def test_meeting_page_reports_a_move_from_a_frozen_node_without_a_duration
             assert "took" not in await ben.page.locator(".notice", has_text="has moved").inner_text()
         finally:
             cluster.nodes["b"].process.kill()
+
+
+async def test_call_moves_to_a_node_that_started_after_the_pages_were_loaded(meeting: Meeting, tmp_path: Path) -> None:
+    with process_cluster(tmp_path, "a", *FLAGS) as cluster:
+        first = cluster.nodes["a"]
+        anna = await meeting.open(link(first, "anna"), "anna", [RECORD_MESSAGES])
+        gateway_page = first.running.url.replace("ws:", "http:").removesuffix("/v1")
+        ben = await meeting.open(join_link(gateway_page, first.running.token("ben"), ROOM), "ben", [RECORD_MESSAGES])
+        await wait_for_mutual_video(anna, ben)
+        second = await asyncio.to_thread(cluster.start, "b")
+        async with asyncio.timeout(TIMEOUT_SECONDS):
+            for person in (anna, ben):
+                await person.page.evaluate(WAIT_FOR_MESSAGE, second.running.url)
+        await asyncio.to_thread(poll_until, lambda: successor(cluster))
+
+        first.process.kill()
+        for person in (anna, ben):
+            await person.page.locator(".notice", has_text="has moved").wait_for()
+        await wait_for_mutual_video(anna, ben)
+        await asyncio.gather(anna.wait_for_audio("ben"), ben.wait_for_audio("anna"))
 
 
 def successor(cluster: ProcessCluster) -> str | None:

@@ -52,6 +52,7 @@ class PageServer:
 
     `files` are the paths that the port serves. All files are read together, so that an upgrade on disk cannot mix two releases.
     `is_gateway_port` says that the port is that of `gateway`. The page then connects to the address that it came from.
+    `in_cluster` says that the page may have to connect to nodes that are not known yet.
     """
 
     def __init__(
@@ -61,8 +62,10 @@ class PageServer:
         page_config: PageConfig,
         gateway: ClientGateway | None,
         is_gateway_port: bool = False,
+        in_cluster: bool = False,
     ) -> None:
         self._frames = settings.frames
+        self._in_cluster = in_cluster
         self.paths = files.keys()
         self._page_config = page_config
         self._gateway, self._is_gateway_port = gateway, is_gateway_port
@@ -85,7 +88,8 @@ class PageServer:
             headers |= console_security_headers()
         elif request.path == "/":
             config = self._config_for(request)
-            headers |= security_headers([config["gateway"], *config.get("alternatives", ())], self._frames)
+            gateways = [config["gateway"], *config.get("alternatives", ())]
+            headers |= security_headers(gateways, self._frames, self._in_cluster)
             headers["Vary"] = "Accept-Encoding, Accept-Language"
             if texts := translation_for(request.headers.get("Accept-Language", "")):
                 file = with_preload(file, texts)
@@ -119,11 +123,13 @@ class PageServer:
 class GatewayPages:
     """PageSource of the gateway: the client's scripts, and with `settings.demo` the meeting page and its configuration."""
 
-    def __init__(self, settings: HttpSettings, page_config: PageConfig, gateway: ClientGateway) -> None:
+    def __init__(
+        self, settings: HttpSettings, page_config: PageConfig, gateway: ClientGateway, in_cluster: bool = False
+    ) -> None:
         self._gateway = gateway
         self._has_page = settings.demo
         files = PAGE_FILES if settings.demo else SCRIPT_FILES
-        self._server = PageServer(settings, files, page_config, gateway, is_gateway_port=True)
+        self._server = PageServer(settings, files, page_config, gateway, is_gateway_port=True, in_cluster=in_cluster)
         if settings.demo:
             self._server.load()
 

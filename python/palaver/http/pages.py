@@ -145,16 +145,19 @@ def gateway_url_for(
     return gateway
 
 
-def security_headers(gateways: Iterable[str], frames: Iterable[str] = ()) -> dict[str, str]:
+def security_headers(gateways: Iterable[str], frames: Iterable[str] = (), in_cluster: bool = False) -> dict[str, str]:
     """Return security headers that forbid inline code and all external resources, except WebSockets to the `gateways`.
 
     The page may also send HTTP requests to them, to find out why a WebSocket failed. Pages from the origins in `frames` may
     embed the page.
 
+    With `in_cluster`, the page may open a WebSocket to any address. A policy cannot change after the page has loaded, and the
+    call may have to move to a node that joins later.
+
     Gateways without a plain ws:// or wss:// URL are omitted, because they could weaken the policy. Gateways with an IPv6
     address are omitted, because browsers do not support them as a source.
     """
-    connect = "'self'"
+    connect = "'self' ws: wss:" if in_cluster else "'self'"
     ancestors = " ".join(frames) or "'none'"
     for gateway in gateways:
         url = urlsplit(gateway)

@@ -114,6 +114,7 @@ class SidePortHttpServer:
         gateway: ClientGateway | None = None,
         is_late: Callable[[], bool] = lambda: False,
         worker: Worker | None = None,
+        in_cluster: bool = False,
     ) -> None:
         """Create a server without opening the port.
 
@@ -121,7 +122,7 @@ class SidePortHttpServer:
         there was none) and returns the configuration of the page: `gateway` (WebSocket URL), `iceServers`, and `alternatives`
         (URLs of other gateways). `admin` is served only if `settings.admin_token` is set. `remark` returns a sentence that
         /readyz appends to "ok", or None. `is_late` returns whether the event loop lags. `worker` names the side ports
-        whose metrics /metrics?workers=all includes.
+        whose metrics /metrics?workers=all includes. `in_cluster` lets the page connect to nodes that join later.
         """
         self._settings = settings
         self._ready = ready
@@ -141,7 +142,7 @@ class SidePortHttpServer:
             self._admin = AdminHttpHandlers(admin, settings.admin_token, self._address_of)
         # Fixed tables instead of a directory: no path can reach any other file.
         files = (PAGE_FILES if settings.demo else {}) | (CONSOLE_FILES if self._admin is not None else {})
-        self._pages = PageServer(settings, files, page_config, gateway)
+        self._pages = PageServer(settings, files, page_config, gateway, in_cluster=in_cluster)
         self._runner: web.AppRunner | None = None
         self._acceptor: HttpAcceptor | None = None
         self._address: tuple[str, int] | None = None

@@ -370,7 +370,7 @@ class NodeComponents(NodeParts):
         def config_for(host: str | None) -> dict[str, Any]:
             return page_config(live.tree, gateway.address, worker, directory.nodes, host, self.turn.stun_urls)
 
-        gateway.table.pages = GatewayPages(settings.http, config_for, gateway).respond
+        gateway.table.pages = GatewayPages(settings.http, config_for, gateway, settings.cluster.enabled).respond
         self.side_port = SidePortHttpServer(
             settings=settings.http,
             ready=self.health.why_not_ready,
@@ -381,6 +381,7 @@ class NodeComponents(NodeParts):
             is_late=lambda: self.lag.seconds > PROBE_LAG_SECONDS,
             gateway=gateway,
             worker=worker,
+            in_cluster=settings.cluster.enabled,
         )
         self.reloader = SettingsReloader(self, source)
 
