@@ -131,10 +131,12 @@ class ServerStatus {
     });
   }
 
-  /** Extend the duration in the notice by the media's reconnect. The client learns only after its resume that its media node is lost, too.
+  /** Withdraw the duration from the notice while the media reconnect, and then show the whole duration. The client learns only after its
+   * resume that its media node is lost, too.
    * @param {boolean} isConnected */
   setMediaConnected(isConnected) {
     if (!this.#move || !hasNotice("server")) return;
+    if (!isConnected && !this.#move.awaitsMedia) this.#showMove(NaN);
     this.#move.awaitsMedia ||= !isConnected;
     if (!isConnected || !this.#move.awaitsMedia) return;
     this.#showMove(this.#move.lostAt);
