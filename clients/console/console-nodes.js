@@ -147,8 +147,8 @@ export function showHealthIssues(nodes) {
 /** Return the issues that a node reports, or one issue for a node that does not answer. @param {Node} node @returns {HealthIssue[]} */
 function issuesOf({ name, id, status, version, attention = [] }) {
   const command = `palaver force-leave ${name || id}`;
-  if (status === "unreachable") return [{ kind: "members", message: `unreachable: start it again, or remove it (${command})` }];
-  if (status === "dead") return [{ kind: "members", message: "dead: start it again or replace it. A node that you have removed stays listed for some hours", mayWait: true }];
+  if (status === "unreachable") return [{ kind: "members", message: `unreachable: start it again, or declare it dead (${command})` }];
+  if (status === "dead") return [{ kind: "members", message: "dead: start it again or replace it. A dead node stays listed for some hours", mayWait: true }];
   if (status === "alive" && version === undefined) return [{ kind: "silent", message: "does not answer: look at its log, and whether its machine keeps up" }];
   return attention;
 }
