@@ -9,6 +9,7 @@ from urllib.parse import quote
 from palaver.cli.columns import TableLayout
 from palaver.cli.local_node import AdminToken, LocalNodeClient, Url, find_node
 from palaver.cli.options import Every, Json, StateDir, Verbose, Watch
+from palaver.cli.output import counted
 from palaver.cli.rooms import describe_silent_nodes
 from palaver.cli.view import TableView, show_or_watch
 
@@ -61,7 +62,7 @@ def _fetch_view(node: LocalNodeClient) -> TableView:
         {"agents": jobs, "workers": workers},
         COLUMNS,
         [_format_row(job) for job in jobs],
-        title=f"{len(jobs)} agents",
+        title=counted(len(jobs), "agent"),
         head=_summarize(workers),
         remark=describe_silent_nodes(pages) or ("" if jobs else "no room has requested an agent"),
     )

@@ -16,6 +16,11 @@ EXIT_FAILED = 1
 EXIT_USAGE = 2
 
 
+def counted(number: int, noun: str) -> str:
+    """Return a number with its noun, such as "1 room" or "2 rooms"."""
+    return f"{number} {noun}" if number == 1 else f"{number} {noun}s"
+
+
 def print_text(text: str) -> None:
     """Print a text and flush, so that a program that reads the output gets it immediately.
 

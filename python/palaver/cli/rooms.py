@@ -12,6 +12,7 @@ import typer
 from palaver.cli.columns import TableLayout
 from palaver.cli.local_node import AdminToken, LocalNodeClient, Url, find_node
 from palaver.cli.options import Every, Json, StateDir, Verbose, Watch
+from palaver.cli.output import counted
 from palaver.cli.view import TableView, show_or_watch
 
 
@@ -77,7 +78,7 @@ def _all_rooms(node: LocalNodeClient) -> TableView:
         room_list,
         ROOM_COLUMNS,
         [room_row(room) for room in room_list],
-        title=f"{len(room_list)} rooms at {len(nodes) or 1} nodes",
+        title=f"{counted(len(room_list), 'room')} at {counted(len(nodes) or 1, 'node')}",
         remark="; ".join(remarks),
     )
 
@@ -182,7 +183,7 @@ def headline(room: Mapping[str, Any]) -> str:
         parts.append("copied to nobody" if successor is None else f"copied to {_node_name(successor)}")
     if media_nodes := _media_nodes(room):
         pipes = sum(node.get("pipes", 0) for node in room.get("mediaNodes", ()))
-        parts.append(f"media at {media_nodes}" + (f", {pipes} {'pipe' if pipes == 1 else 'pipes'}" if pipes else ""))
+        parts.append(f"media at {media_nodes}" + (f", {counted(pipes, 'pipe')}" if pipes else ""))
     if room["locked"]:
         parts.append("locked")
     return "; ".join(parts)

@@ -114,4 +114,5 @@ def _change_entry(change: events.MemberChange) -> LogEntry:
     if change.after is None:
         return logging.DEBUG, "forgotten", "a member was forgotten", fields
     level = logging.WARNING if change.after in _PROBLEM_STATUSES else logging.INFO
-    return level, change.after, f"a member is {change.after}", fields
+    verb = "has" if change.after == "left" else "is"
+    return level, change.after, f"a member {verb} {change.after}", fields

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from palaver.cli.output import print_error, print_json, print_text
+from palaver.cli.output import counted, print_error, print_json, print_text
 
 
 def test_cli_escapes_control_characters_in_error_messages(capsys: pytest.CaptureFixture[str]) -> None:
@@ -22,3 +22,7 @@ def test_cli_escapes_control_characters_on_stdout_without_changing_json_values(
     line = capsys.readouterr().out
     assert line.removesuffix("\n").isprintable()
     assert json.loads(line) == {"name": name}
+
+
+def test_counted_noun_is_singular_only_for_one() -> None:
+    assert [counted(number, "room") for number in range(3)] == ["0 rooms", "1 room", "2 rooms"]
