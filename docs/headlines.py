@@ -149,7 +149,7 @@ def readme_node() -> str:
         paragraphs.append(
             fill(
                 "When a cluster loses a call's machine, the sound [pauses](docs/benchmarks/networks.md#failures-during-a-call)"
-                f" for {usual} s, or for {with_proxy} s if the browsers also used that machine's proxy."
+                f" for {usual} s, or for {with_proxy} s if the browsers had also connected through that machine."
             )
         )
     return "\n\n".join(paragraphs)
