@@ -277,6 +277,7 @@ READERS = {
     "tests/test_runner.py": "run('unit/test_base.py::test_a')",
     "tests/test_sources.py": "ROOT.rglob('test_*.py')",
     "tests/test_benchmark.py": "run('-m', 'benches.rooms')",
+    "tests/test_excusing.py": "open('last_release_exceptions.toml')",
     "tests/web/test_fixture.py": "",
     "benches/rooms.py": "if write: open('docs/guide.md'), open('docs/' + page)",
 }
@@ -293,6 +294,7 @@ READERS = {
         ("tests/unit/test_base.py", "test_base test_importer test_indirect test_runner test_sources"),
         ("tests/unit/test_new.py", "test_sources"),
         ("benches/peers/rival.go", "rooms test_benchmark"),
+        ("tests/compat/last_release_exceptions.toml", "test_excusing"),
         ("tests/harness/page.py", "all"),
         ("python/palaver/node.py", "all"),
         ("examples/README.md", "all"),

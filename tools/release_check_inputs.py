@@ -43,6 +43,9 @@ NARROW_INPUTS: Final = (
     DOCS,
     NarrowInput(paths=TEST_FILES, any_file=r"^pytest$|^tests$|\btest_\*", searched=TEST_FILES),
     NarrowInput(paths=r"benches/.*", any_file=r"\bbenches\b|\bmake bench", searched=r".*"),
+    NarrowInput(
+        paths=r"tests/compat/last_release_exceptions\.toml", any_file=r"last_release_exceptions", searched=r".*"
+    ),
 )
 LINK_CHECKS: Final = tuple(f"tests/test_{name}.py" for name in ("architecture", "docs", "readme", "site"))
 """Tests that look for the files which the manual names. Every file is an input of these tests."""
