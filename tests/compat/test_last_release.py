@@ -28,10 +28,11 @@ class ExpectedFailure(msgspec.Struct, forbid_unknown_fields=True):
     corrected: str = ""
     closed: str = ""
     faulty: str = ""
+    internal: str = ""
 
     def __post_init__(self) -> None:
-        if not self.pairings or sum(map(bool, (self.corrected, self.closed, self.faulty))) != 1:
-            raise ValueError("an exception needs a pairing, and one of `corrected`, `closed` and `faulty`")
+        if not self.pairings or sum(map(bool, (self.corrected, self.closed, self.faulty, self.internal))) != 1:
+            raise ValueError("an exception needs a pairing, and one of `corrected`, `closed`, `faulty` and `internal`")
 
 
 class ExceptionsFile(msgspec.Struct, forbid_unknown_fields=True):
