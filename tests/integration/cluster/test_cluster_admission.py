@@ -133,9 +133,10 @@ def test_node_that_missed_an_authority_key_rotation_reports_that_it_is_not_admit
     second = cluster.start("b", "--set", "cluster.admission=authorities", forms=False)
     poll_until(lambda: second.statuses()["a"] == "unreachable")
     poll_until(lambda: second.get("/v1/cluster/reachability")["seeds"] == "silent")
-    poll_until(lambda: any(event["kind"] == "joinProblem" for event in second.events()))
-    said = palaver("doctor", "--state-dir", str(tmp_path / "b" / "state"), code=1)
-    assert f"alone: the seed {first.gossip} refuses {second.gossip}" in said
+    refusal = f"the seed {first.gossip} refuses {second.gossip}"
+    poll_until(lambda: any(refusal in event["facts"].get("explanation", "") for event in second.events()))
+    doctor = ("doctor", "--state-dir", str(tmp_path / "b" / "state"))
+    poll_until(lambda: "not signed by a key that this node trusts" in palaver(*doctor, code=1))
 
 
 def test_cluster_key_allowlist_admits_only_listed_nodes(tmp_path: Path, cluster: ProcessCluster) -> None:
