@@ -511,6 +511,9 @@ def test_second_worker_answers_the_challenges_of_the_first_and_loads_the_renewal
             tmp_path, authority.toml(), "--port", str(port), "--workers", "2", **authority.environment
         ) as node,
     ):
+        poll_until(lambda: serial_or_none(authority, port + 20) or node.logged("cannot get a certificate"))
+        if node.logged("cannot get a certificate"):  # the first worker has ordered before the second one listened
+            node.reload()
         serial = poll_until(lambda: serial_or_none(authority, port + 20), lambda: str(node.logs))
         poll_until(lambda: serial_or_none(authority, port + 20) not in (serial, None), lambda: str(node.logs))
         node.stop()
