@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from harness.clients.operator import ADMIN_TOKEN
+from harness.clients.operator import ADMIN_TOKEN, parse_metrics
 from harness.deployment.containers import DEPLOY, Container, Platform, container_platform, poll_until_cluster, stop
 from harness.networks.host_network import needs_hosts
 from harness.processes.settings import SECRET
@@ -22,6 +22,7 @@ pytestmark = needs_hosts()
 
 SECRET_VARIABLE = "PALAVER_CLUSTER__SECRET"
 REFUSAL = "its ticket is not signed by a known authority"
+CONFLICT = "the tickets of running members are not signed by a key that this node trusts"
 EMBEDDING_PROGRAM = """
 import asyncio, os
 from palaver.app import App, embed
@@ -82,7 +83,11 @@ def test_changed_secret_separates_a_replica_until_all_have_it(
     stop(first)
     first.start()
     poll_until(lambda: REFUSAL in first.log.read_text(), first.log.read_text)
-    poll_until_cluster(others)
+    if medium == "nats":  # the others see the greetings of the refused replica, and report it
+        poll_until(lambda: all(replica.ask("/readyz").text.startswith(f"ok: {CONFLICT}") for replica in others))
+        assert [parse_metrics(replica.ask("/metrics").text)["palaver_links_open"] for replica in others] == [1, 1]
+    else:
+        poll_until_cluster(others)
 
     stop(*others)
     for replica in others:
