@@ -11,6 +11,7 @@ import subprocess
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager
 from datetime import timedelta
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -19,6 +20,7 @@ from livekit import api
 from livekit.protocol import room as protocol
 
 from harness.livekit.client import HERE
+from harness.networks.namespaces import machine_network
 from harness.processes.node import RunningNode
 from harness.processes.settings import KEY_ID, SECRET
 from harness.programs.npm import installed, needs_npm, needs_websocket, node_command
@@ -104,11 +106,16 @@ async def javascript_server(node: RunningNode) -> AsyncIterator[Call]:
 @contextlib.asynccontextmanager
 async def rust_server(node: RunningNode) -> AsyncIterator[Call]:
     """Use the crate `livekit-api`, for the methods in rust/src/main.rs. The first build takes about a minute."""
-    target = HERE.parents[2] / "target/programs/livekit-rust"
-    build = ["cargo", "build", "--quiet", "--locked", "--target-dir", target]
-    await asyncio.to_thread(subprocess.run, build, cwd=HERE / "rust", check=True)
-    async with _process_server(node, str(target / "debug/livekit-rust-server")) as call:
+    program = await asyncio.to_thread(_build_rust_server)
+    async with _process_server(node, str(program)) as call:
         yield call
+
+
+def _build_rust_server() -> Path:
+    target = HERE.parents[2] / "target/programs/livekit-rust"
+    with machine_network():
+        subprocess.run(["cargo", "build", "--quiet", "--locked", "--target-dir", target], cwd=HERE / "rust", check=True)
+    return target / "debug/livekit-rust-server"
 
 
 @contextlib.asynccontextmanager
