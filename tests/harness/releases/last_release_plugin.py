@@ -20,7 +20,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from types import SimpleNamespace
 from typing import Any, NoReturn
-from unittest.mock import MagicMock
+from unittest.mock import MagicMock, patch
 from urllib.parse import urlsplit
 
 import msgspec
@@ -41,6 +41,8 @@ except ModuleNotFoundError:  # the harness of release 0.7 has no subpackages
 PLAN = json.loads(Path(__file__).with_name("plan.json").read_text())
 LOOKS_INSIDE = "the test looks inside the node, so it is no black-box test"
 PRINT_PACKAGE = "import os, palaver; print(os.path.realpath(palaver.__file__))"
+EXTENDED_TABLES = {"palaver.node.health.ISSUE_RULES"}
+"""Internal dictionaries with new keys, for which a test file of the last release looks up functions that it lacks."""
 
 
 class OpaqueNode:
@@ -167,6 +169,14 @@ class Run:
     def pytest_sessionstart(self) -> None:
         _check_packages()
         asyncio.run(_check_node())
+
+    @pytest.hookimpl(wrapper=True)
+    def pytest_collection(self) -> Generator[None, object, object]:
+        """Empty the extended tables while the test files are imported. No black-box test depends on their keys."""
+        with ExitStack() as stack:
+            for name in EXTENDED_TABLES.intersection(PLAN["internal_imports"]):
+                stack.enter_context(patch.dict(name, clear=True))
+            return (yield)
 
     @pytest.hookimpl(trylast=True)
     def pytest_collection_modifyitems(self, items: list[pytest.Item]) -> None:
