@@ -80,6 +80,8 @@ class Job:
         self._offered_ids = {message["id"] for message in self.chat}
         """Ids of the messages that came with the job offer. The join delivers unacknowledged messages again, and `chat`
         must not list them twice."""
+        self._received_count = 0
+        """Number of received messages that this agent has added to `chat`."""
         self._number: int = offer.get("number", 0)
         self._progress: Literal["starting", "done", "failed"] = "starting"
         self._error = ""
@@ -90,7 +92,7 @@ class Job:
         """Return the client of the agent, for `async with`. The options are those of `palaver.client.connect`."""
         if self._client is not None:
             raise ClientError("the agent of a job can only connect once")
-        self._client = AgentClient(self.url, self.token, self._add_message, **{**self._options, **options})
+        self._client = AgentClient(self.url, self.token, self._reserve_place, **{**self._options, **options})
         self._client.on("message", self._add_message)
         return self._client
 
@@ -115,6 +117,21 @@ class Job:
     def _add_message(self, message: Event) -> None:
         if message["id"] not in self._offered_ids:
             self.chat.append(message)
+            self._received_count += 1
+
+    def _reserve_place(self) -> Callable[[Event], None]:
+        """Return a function that adds an own message to `chat`, before all messages that arrive from now on.
+
+        An own message is added when the node has acknowledged it, and an answer to it may have arrived by then.
+        """
+        count_at_sending = self._received_count
+
+        def add(message: Event) -> None:
+            later_count = min(self._received_count - count_at_sending, len(self.chat))
+            later = [self.chat.pop() for _ in range(later_count)]
+            self.chat.extend((message, *reversed(later)))
+
+        return add
 
     @property
     def _has_joined(self) -> bool:
@@ -156,10 +173,15 @@ class AgentClient(Client):
     room, so that a replacement agent can resume its session.
     """
 
-    def __init__(self, url: str, token: Token, on_sent: Callable[[Event], None], **options: Any) -> None:
-        """Create a client that calls `on_sent` with each of its own messages, which the node does not send back."""
+    def __init__(
+        self, url: str, token: Token, on_sending: Callable[[], Callable[[Event], None]], **options: Any
+    ) -> None:
+        """Create a client that reports its own messages, which the node does not send back.
+
+        `on_sending` is called before each message is sent. Its result is called with the message after the acknowledgement.
+        """
         super().__init__(url, token, **options)
-        self._on_sent = on_sent
+        self._on_sending = on_sending
 
     @property
     def has_joined(self) -> bool:
@@ -179,11 +201,12 @@ class AgentClient(Client):
         keep: bool = False,
         lossy: bool = False,
     ) -> str:
+        on_sent = self._on_sending()
         id = await super().say(data, topic=topic, to=to, keep=keep, lossy=lossy)
         if not lossy:
             sender = {"from": self.room.you.id, "identity": self.room.you.identity}
             now_ms = int(time.time() * 1000)
-            self._on_sent(Event("message", {**sender, "topic": topic, "data": data, "id": id, "at": now_ms}))
+            on_sent(Event("message", {**sender, "topic": topic, "data": data, "id": id, "at": now_ms}))
         return id
 
     async def leave(self, *, keeps_seat: bool = False) -> None:

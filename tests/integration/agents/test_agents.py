@@ -212,6 +212,31 @@ async def test_agent_function_that_is_slow_to_join_is_called_once(monkeypatch: p
     assert attempts == [1]
 
 
+async def test_chat_of_a_job_lists_a_question_before_an_answer_that_is_read_before_its_acknowledgement() -> None:
+    chats: list[list[str]] = []
+
+    async def ask(job: Job) -> None:
+        async with job.connect() as client:
+            await client.join(job.room)
+            saying = client.say("question")
+            reply = saying.send(None)  # runs until the request is sent, and continues only after the answer
+            await wait_until(lambda: job.chat and reply.done())
+            with pytest.raises(StopIteration):
+                saying.send(None)
+            chats.append([message["data"] for message in job.chat])
+
+    async with (
+        running_node(http={"admin_token": ADMIN_TOKEN}) as node,
+        connect(node.url, node.token("alice", "r")) as alice,
+    ):
+        await alice.join("r")
+        await request_agent(node, "r")
+        async with running_worker(node, ask):
+            await anext(event async for event in alice.events() if event.name == "message")
+            await alice.say("answer")
+            assert await wait_until(lambda: chats) == [["question", "answer"]]
+
+
 async def test_replacement_agent_gets_the_chat_history_and_answers_missed_messages() -> None:
     async def answer(job: Job) -> None:
         async with job.connect() as client:
