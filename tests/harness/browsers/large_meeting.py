@@ -26,6 +26,12 @@ OPUS_SAMPLES = 960
 
 _TILES = """[...(document.querySelector("palaver-call")?.shadowRoot ?? document).querySelectorAll("palaver-tile, .tile")]
     .map((tile) => ({ tile, identity: tile.who?.identity ?? tile.dataset.identity }))"""
+# Resolves with a participant's tile. The page may hear of a join later than the participant does.
+_TILE_OF = f"""async (wanted) => {{
+    const find = () => {_TILES}.find(({{ identity }}) => identity === wanted);
+    while (!find()) await new Promise((done) => setTimeout(done, 100));
+    return find().tile;
+}}"""
 # Returns the identities of the tiles in the viewport.
 VISIBLE = f"""() => new Promise((done) => {{
     const identities = new Map({_TILES}.map(({{ tile, identity }}) => [tile.querySelector("video"), identity]));
@@ -37,13 +43,13 @@ VISIBLE = f"""() => new Promise((done) => {{
 }})"""
 # Resolves after two more frames in a participant's tile.
 PLAYS = f"""async (wanted) => {{
-    const video = {_TILES}.find(({{ identity }}) => identity === wanted).tile.querySelector("video");
+    const video = (await ({_TILE_OF})(wanted)).querySelector("video");
     for (let frames = 0; frames < 2; frames++) await new Promise((done) => video.requestVideoFrameCallback(done));
 }}"""
-SCROLL_TO = f"""(wanted) => {_TILES}.find(({{ identity }}) => identity === wanted).tile.scrollIntoView()"""
+SCROLL_TO = f"""async (wanted) => (await ({_TILE_OF})(wanted)).scrollIntoView()"""
 # Resolves when the audio in a participant's tile has gained energy, which Chromium counts only while an element plays it.
 IS_HEARD = f"""async (wanted) => {{
-    const video = {_TILES}.find(({{ identity }}) => identity === wanted).tile.querySelector("video");
+    const video = (await ({_TILE_OF})(wanted)).querySelector("video");
     const energy = async () => {{
         const tracks = video.srcObject?.getAudioTracks() ?? [];
         const receivers = kept.flatMap((pc) => pc.getReceivers()).filter(({{ track }}) => tracks.includes(track));

@@ -20,6 +20,8 @@ async def call(url: str, sender_token: str, receiver_token: str) -> dict[str, ob
             await sender.join("demo")
             await receiver.join("demo")
             microphone = await sender.publish(TestTone(TONE_HERTZ))
+            while microphone.id not in receiver.room.producers:  # the receiver may be on another node
+                await anext(receiver.events())
             hertz = await listen((await receiver.subscribe(microphone.id)).track)
             lease = await sender.call("claim", name="wheel")
             node_time = (await sender.call("heartbeat", t=0))["serverTime"] / 1000
