@@ -43,6 +43,8 @@ LOOKS_INSIDE = "the test looks inside the node, so it is no black-box test"
 PRINT_PACKAGE = "import os, palaver; print(os.path.realpath(palaver.__file__))"
 EXTENDED_TABLES = {"palaver.node.health.ISSUE_RULES"}
 """Internal dictionaries with new keys, for which a test file of the last release looks up functions that it lacks."""
+STOP_SECONDS = 60
+"""Time after which a node that does not end on SIGTERM is killed."""
 
 
 class OpaqueNode:
@@ -70,24 +72,30 @@ class OpaqueRunningNode(harness_node.RunningNode):
 class TodaysNode:
     """Replacement for the harness's in-process node, which runs today's `palaver serve` with the same settings."""
 
+    is_log_captured = False
+    """Whether the running test reads the log of its own process, where it expects that of the node."""
+
     def __init__(self, settings: Settings, source: object = None) -> None:
         self.settings = settings
         self._stack = ExitStack()
 
     async def start(self) -> None:
+        if self.is_log_captured:
+            pytest.skip(LOOKS_INSIDE)
         with ExitStack() as stack:
             folder = Path(stack.enter_context(TemporaryDirectory()))
             config = folder / "palaver.toml"
             config.write_text(_settings_file(self.settings), "utf-8")
             state = self.settings.node.state_dir or folder / "state"
             command = (sys.executable, "-m", "palaver.cli", "serve", "--json", "--config", config, "--state-dir", state)
-            process = stack.enter_context(NodeProcess(command))
+            process = stack.enter_context(NodeProcess(command, stop_seconds=STOP_SECONDS))
             self._stack = stack.pop_all()
         self.gateway_address, self.http_address = _address(process.url), _address(process.http)
         self.side_port = SimpleNamespace(url=process.http)
 
     async def close(self) -> None:
-        self._stack.close()
+        """Stop the node in order, as the in-process node does. The event loop keeps serving the test's clients and receivers."""
+        await asyncio.to_thread(self._stack.close)
 
 
 def _address(url: str) -> tuple[str | None, int | None]:
@@ -187,8 +195,9 @@ class Run:
         items[:] = [item for item in items if item.nodeid in selected]
 
     @pytest.hookimpl(tryfirst=True)
-    def pytest_runtest_setup(self) -> None:
+    def pytest_runtest_setup(self, item: pytest.Item) -> None:
         OpaqueNode.was_inspected = False
+        TodaysNode.is_log_captured = "caplog" in getattr(item, "fixturenames", ())
 
     @pytest.hookimpl(wrapper=True)
     def pytest_runtest_makereport(self, item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
