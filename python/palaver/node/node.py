@@ -9,7 +9,7 @@ import socket
 import time
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack, nullcontext
-from functools import cache
+from functools import cache, partial
 from typing import TYPE_CHECKING, Final
 
 from palaver.admin import AdminApi
@@ -264,9 +264,8 @@ class SignalingNode:
 
     async def _open_voter(self, cluster: Membership) -> Voter:
         await self._close_voter()
-        self._voter = await on_disk(
-            self.settings.node.state_dir, load_voter, self.settings, self._parts.worker, cluster
-        )
+        load = partial(load_voter, self.settings, self._parts.worker, cluster, is_restart=self._parts.is_restart)
+        self._voter = await on_disk(self.settings.node.state_dir, load)
         return self._voter
 
     async def _close_voter(self) -> None:

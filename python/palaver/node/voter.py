@@ -40,7 +40,7 @@ def needs_consensus(cluster: ClusterSettings) -> bool:
     return cluster.enabled and not is_local
 
 
-def load_voter(settings: Settings, worker: Worker | None, cluster: Membership) -> Voter:
+def load_voter(settings: Settings, worker: Worker | None, cluster: Membership, *, is_restart: bool = False) -> Voter:
     """Open a node's voter; the caller must close it. The first call must precede the membership's start. Raises StartError."""
     is_own_cluster = bool(worker and worker.invitation)
     if needs_consensus(settings.cluster) and not HAS_CONSENSUS:
@@ -51,6 +51,7 @@ def load_voter(settings: Settings, worker: Worker | None, cluster: Membership) -
         record=VoterRecord(cluster.node_id, 1 + secrets.randbits(53), has_joined=is_own_cluster),
         uses_consensus=HAS_CONSENSUS and not is_own_cluster,
         is_first_worker=worker is None or worker.is_first,
+        is_restart=is_restart,
         expected_machines=settings.cluster.expected_machines,
         why_not_founding=cluster.why_not_founding,
         why_outside=partial(_why_outside, cluster),

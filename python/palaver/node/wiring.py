@@ -208,10 +208,11 @@ class NodeComponents(NodeParts):
         self.disks = DiskWatch(
             machine_directory(settings, worker) if state_dir else None, lambda: live.tree.recording.folder
         )
-        is_restart = False
+        self.is_restart = False
+        """Whether a node has run with this state directory before."""
         if self.lock is not None:
             self.lock.acquire()
-            is_restart, self.lock.has_served = self.lock.has_served, True
+            self.is_restart, self.lock.has_served = self.lock.has_served, True
         self._adopted_journals = (
             abandoned_journals(settings, worker) if has_event_readers(settings, application) else []
         )
@@ -282,7 +283,7 @@ class NodeComponents(NodeParts):
         register_features(plane, None if rooms is None else rooms.forwarding, self.app_calls.run)
         self.key_sets = KeySets(settings.auth, plane.verifier.set_published_keys)
         plane.auth.refetch_keys = self.key_sets.refresh_for_unknown_key
-        if is_restart:
+        if self.is_restart:
             plane.sessions.features.get(Leases).reservations.mark_restarted()
         if rooms is not None:
             media = cast("EmbeddedMediaNode | None", rooms.hosted_media.engine)

@@ -154,6 +154,7 @@ class Node:
             write=write,
             uses_consensus=not stage.is_one_machine,
             is_first_worker=not workers or name == workers[0],
+            is_restart=name in stage.used_directories,
             expected_machines=stage.expected_machines,
         )
 
@@ -346,6 +347,8 @@ class Cluster(Stage):
         """Persistent ledger of each node."""
         self.votes: dict[str, dict[int, bytes]] = {}
         """Rows that each node has stored as a voter."""
+        self.used_directories: set[str] = set()
+        """Nodes whose state directories show an earlier start, even without votes. To others, no votes mean an empty disk."""
         self.full_disks: set[str] = set()
         """Nodes that cannot store their votes."""
         self.is_one_machine = {*names} <= {*self.workers}

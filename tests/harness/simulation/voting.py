@@ -124,6 +124,7 @@ class Claimant:
         self._number = self._highest = 0
         self._waits_at: Node | None = None
         """Process at which a claim for a new number waits."""
+        self.is_connected = True
         self._claim()
 
     @property
@@ -134,7 +135,7 @@ class Claimant:
         cluster, node, sent_at = self._cluster, self._cluster.nodes[self.node], self._cluster.now
         cluster.clock.later(1.0, self._claim)
         is_renewal = self.is_holder
-        if not node.runs or self._waits_at is node:
+        if not (node.runs and self.is_connected) or self._waits_at is node:
             return
         if not is_renewal:
             self._waits_at = node

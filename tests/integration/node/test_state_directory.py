@@ -1,4 +1,4 @@
-"""Locking and file ownership of the state directory of `palaver serve`."""
+"""Locking, lost votes and file ownership in the state directory of `palaver serve`."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ import os
 import shutil
 import subprocess
 import sys
+import time
 from pathlib import Path
 
 import pytest
@@ -15,6 +16,8 @@ from harness.clients.operator import ADMIN_SETTINGS
 from harness.inputs.doctor import DoctorSetup, doctor_process
 from harness.processes.process import serving_process
 from harness.suite.suites import for_release
+from palaver.client import connect
+from palaver.features.leases.reservations import MAX_HOLD_SECONDS
 
 CLUSTER = ("--set", "cluster.enabled=true", "--gossip-port", "0")
 WITHOUT_RIGHTS = ("setpriv", "--bounding-set", "-dac_override,-dac_read_search,-fowner")
@@ -38,6 +41,23 @@ def test_second_node_on_the_same_state_directory_is_refused_and_leaves_the_first
                 pass
             assert "Traceback" not in str(no.value)
             assert (state / "running.json").read_text() == note
+
+
+@pytest.mark.slow
+async def test_node_that_has_lost_its_votes_waits_for_the_leases_of_its_previous_process(tmp_path: Path) -> None:
+    with serving_process(tmp_path, ADMIN_SETTINGS, *CLUSTER) as node:
+        async with connect(node.url, node.token("ada"), reconnect=False) as holder:
+            await holder.join("garden")
+            reserved_until = time.monotonic() + MAX_HOLD_SECONDS
+            await holder.call("claim", name="wheel")
+            node.kill()
+    for file in [*(tmp_path / "state/cluster").glob("consensus.sqlite*")]:
+        file.unlink()
+    with serving_process(tmp_path, ADMIN_SETTINGS, *CLUSTER) as node:
+        async with connect(node.url, node.token("ben")) as rival:
+            await rival.join("garden")
+            await rival.call("claim", name="wheel")
+            assert time.monotonic() >= reserved_until
 
 
 @gives_rights_away

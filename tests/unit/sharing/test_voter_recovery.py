@@ -94,6 +94,20 @@ def test_logs_with_holes_begin_a_generation_only_when_all_machines_run() -> None
     assert (claimant.is_holder, generations(cluster), lost_votes(cluster)) == (True, {1}, {()})
 
 
+@pytest.mark.parametrize(("names", "used"), [("a", "a"), ("ab", "a"), ("ab", "b"), ("abc", "abc"), ("abc", "c")])
+def test_new_cluster_waits_for_the_leases_of_machines_that_have_lost_their_votes(names: str, used: str) -> None:
+    cluster = expecting(len(names))(*names)
+    holder = Claimant(cluster, "a")
+    cluster.advance(2.5)
+    assert holder.is_holder
+    holder.is_connected, cluster.used_directories = False, {*used}
+    restore(cluster, {name: {} for name in names})
+    rival = Claimant(cluster, names[-1])
+    cluster.advance(15)
+    assert rival.is_holder
+    assert_one_holder_at_a_time([holder, rival])
+
+
 def test_empty_disks_under_the_names_of_voters_begin_no_generation() -> None:
     """The machines with the former disks may still run behind a partition."""
     cluster = expecting(3)(*"abc")

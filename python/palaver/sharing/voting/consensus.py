@@ -182,9 +182,11 @@ class Consensus:
         self.doubtful_until = max(self.doubtful_until, self.clock() + seconds)
 
     def doubt_stored_log(self) -> None:
-        """Doubt a voter's log that has just been read, because the file may be from a backup."""
+        """Doubt a voter's log that has just been read, because the file may be from a backup, or may replace a lost one."""
         record = self.store.record
-        if record.has_joined and (record.cluster is None or record.voter in self.voters):
+        may_be_outdated = record.has_joined and (record.cluster is None or record.voter in self.voters)
+        may_be_lost = self.voter.is_restart and not record.has_joined
+        if may_be_outdated or may_be_lost:
             self.doubt_log()
 
     # --- statuses ---

@@ -61,6 +61,8 @@ class Voter(Struct, frozen=True, kw_only=True):
     uses_consensus: bool = True
     """False for a cluster that cannot extend beyond one machine."""
     is_first_worker: bool = True
+    is_restart: bool = False
+    """Whether an earlier process has used the state directory, even if its record is lost."""
     expected_machines: int = 0
     why_not_founding: Callable[[], str | None] = lambda: None
     """Function that returns why the node must not found a cluster before it has met another machine."""
