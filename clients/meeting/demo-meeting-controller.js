@@ -27,6 +27,8 @@ import { ConnectionLost } from "./palaver-errors.js";
 
 /** Close code with which the client gives up a node that has stopped answering. */
 const SILENT_NODE = 4003;
+/** Interval of the checks for received media after a move, in ms. */
+const MEDIA_CHECK_MS = 100;
 
 export class MeetingController extends CallController {
   /** @type {(() => void)[]} */ #cleanups = [];
@@ -41,7 +43,7 @@ export class MeetingController extends CallController {
     this.preferredKind = options.call ?? undefined;
     setUpAccessControls(client, this.guests);
     setUpChat(this.chat, client);
-    this.#server = new ServerStatus(client);
+    this.#server = new ServerStatus(client, () => this.call?.connections ?? []);
     client.on("snapshot", () => client.you && (client.you.name ||= name));
     client.on("youMoved", ({ room }) => showNotice(translate("notice.moved", { room })));
     client.on("state", ({ state }) => this.#showState(state));
@@ -118,29 +120,27 @@ export class MeetingController extends CallController {
 /** Address of the node that has the page's WebSocket, and the notice after a move to another address. */
 class ServerStatus {
   #host = "";
+  #connections;
   /** Start of the current reconnect by `performance.now`. NaN if the node fell silent at an unknown time. @type {number | null} */
   #lostAt = null;
-  /** Latest move, until its media have reconnected. @type {{lostAt: number, awaitsMedia: boolean} | null} */
+  /** Latest move, until its duration is known. @type {{lostAt: number, awaitsMedia: boolean} | null} */
   #move = null;
 
-  /** @param {import("./palaver.js").Palaver} client */
-  constructor(client) {
+  /** @param {import("./palaver.js").Palaver} client @param {() => RTCPeerConnection[]} connections returns the call's connections */
+  constructor(client, connections) {
+    this.#connections = connections;
     client.on("state", ({ state, error }) => {
+      if (state === "joined") return this.#onJoined(client.url);
+      this.#move = null;
       if (state === "reconnecting") this.#lostAt ??= error instanceof ConnectionLost && error.code !== SILENT_NODE ? performance.now() : NaN;
-      else if (state === "joined") this.#onJoined(client.url);
     });
   }
 
-  /** Withdraw the duration from the notice while the media reconnect, and then show the whole duration. The client learns only after its
-   * resume that its media node is lost, too.
-   * @param {boolean} isConnected */
+  /** Show the duration of a move once its media have reconnected. @param {boolean} isConnected */
   setMediaConnected(isConnected) {
-    if (!this.#move || !hasNotice("server")) return;
-    if (!isConnected && !this.#move.awaitsMedia) this.#showMove(NaN);
-    this.#move.awaitsMedia ||= !isConnected;
-    if (!isConnected || !this.#move.awaitsMedia) return;
-    this.#showMove(this.#move.lostAt);
-    this.#move = null;
+    if (!this.#move) return;
+    if (!isConnected) this.#move.awaitsMedia = true;
+    else if (this.#move.awaitsMedia) this.#endMove(performance.now() - this.#move.lostAt);
   }
 
   /** @param {string} url */
@@ -151,19 +151,48 @@ class ServerStatus {
     this.#host = host;
     this.#lostAt = null;
     for (const element of document.querySelectorAll(".server-address")) element.textContent = host;
-    if (this.#move) this.#showMove(this.#move.lostAt);
+    if (!this.#move) return;
+    this.#showMove(NaN);
+    void this.#endMoveIfMediaContinue(this.#move);
   }
 
-  /** @param {number} lostAt */
-  #showMove(lostAt) {
+  /** Show the duration of the resume alone if a packet proves that the media were not interrupted. The state of a connection is no proof,
+   * because the client learns only after its resume that its media node is lost, too.
+   * @param {{lostAt: number, awaitsMedia: boolean}} move */
+  async #endMoveIfMediaContinue(move) {
+    const resumeMs = performance.now() - move.lostAt;
+    const connections = this.#connections().filter((pc) => pc.currentRemoteDescription);
+    const isUndecided = () => this.#move === move && !move.awaitsMedia;
+    const before = await receivedBytes(connections);
+    while (connections.length > 0 && (await receivedBytes(connections)) <= before) {
+      if (!isUndecided() || connections.every((pc) => pc.signalingState === "closed")) return;
+      await new Promise((done) => setTimeout(done, MEDIA_CHECK_MS));
+    }
+    if (isUndecided()) this.#endMove(resumeMs);
+  }
+
+  /** @param {number} ms */
+  #endMove(ms) {
+    this.#move = null;
+    if (!Number.isNaN(ms)) this.#showMove(ms);
+  }
+
+  /** @param {number} ms duration of the move, or NaN if it is unknown */
+  #showMove(ms) {
     const sentences = [translate("server.moved", { server: this.#host })];
-    if (!Number.isNaN(lostAt)) {
-      const seconds = Math.ceil((performance.now() - lostAt) / 100) / 10;
-      const duration = seconds.toLocaleString(currentLanguage(), { style: "unit", unit: "second", unitDisplay: "long" });
+    if (!Number.isNaN(ms)) {
+      const duration = (Math.ceil(ms / 100) / 10).toLocaleString(currentLanguage(), { style: "unit", unit: "second", unitDisplay: "long" });
       sentences.push(translate("server.duration", { duration }));
     }
     showNotice(sentences.join(" "), { topic: "server" });
   }
+}
+
+/** Return the number of bytes that these connections have received. @param {RTCPeerConnection[]} connections */
+async function receivedBytes(connections) {
+  const reports = await Promise.all(connections.map((pc) => pc.getStats().catch(() => new Map()))); // may fail for a closed connection
+  const pairs = reports.flatMap((report) => [...report.values()]).filter(({ type }) => type === "candidate-pair");
+  return pairs.reduce((sum, { bytesReceived = 0 }) => sum + bytesReceived, 0);
 }
 
 /** Show or hide the question after an absence. The question does not take the focus, so the key that wakes a laptop cannot answer.

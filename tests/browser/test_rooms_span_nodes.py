@@ -27,6 +27,14 @@ LISTENING = """{
     }).observe(document.body, { subtree: true, childList: true, characterData: true }));
 }"""
 """Keeps what the page says of its connections, however short."""
+RECORD_DURATIONS = """{
+    globalThis.durations = new Set();
+    addEventListener("DOMContentLoaded", () => new MutationObserver((changes) => {
+        for (const { textContent } of changes.flatMap(({ addedNodes }) => [...addedNodes]))
+            if (textContent.includes("took")) durations.add(textContent);
+    }).observe(document.querySelector("#notice"), { childList: true }));
+}"""
+"""Keeps each notice with the duration of a move, however briefly it is shown."""
 RECORD_MESSAGES = """{
     globalThis.messages = [];
     globalThis.WebSocket = class extends WebSocket {
@@ -41,8 +49,8 @@ WAIT_FOR_MESSAGE = """async (text) => {
 }"""
 
 
-def link(node: ClusterNode, identity: str) -> str:
-    return join_link(node.http, node.running.token(identity), ROOM)
+def link(node: ClusterNode, identity: str, mode: str = "node") -> str:
+    return join_link(node.http, node.running.token(identity), ROOM, mode)
 
 
 async def says(person: Participant, *lines: str) -> set[str]:
@@ -64,7 +72,7 @@ async def test_a_call_survives_killed_nodes_and_only_their_own_clients_reconnect
             await visitor.join(ROOM)
             (owner,) = await asyncio.to_thread(cluster.owners, ROOM)
             first, second = (each for each in cluster.nodes.values() if each is not owner)
-            anna = await meeting.open(link(first, "anna"), "anna", [LISTENING])
+            anna = await meeting.open(link(first, "anna"), "anna", [LISTENING, RECORD_DURATIONS])
             ben = await meeting.open(link(second, "ben"), "ben", [LISTENING])
             people = anna, ben
             await visitor.leave()
@@ -83,6 +91,27 @@ async def test_a_call_survives_killed_nodes_and_only_their_own_clients_reconnect
             assert "Reconnecting…" not in await says(ben, "Reconnecting media…")
             await wait_for_mutual_video(*people)
             await asyncio.gather(anna.wait_for_audio("ben"), ben.wait_for_audio("anna"))
+            assert await anna.page.evaluate("durations.size") == 1, "no time is shown before the media are back"
+
+
+@pytest.mark.release
+@pytest.mark.parametrize("mode", ["node", "p2p"])
+async def test_meeting_page_shows_the_duration_of_a_move_that_interrupts_no_media(
+    meeting: Meeting, tmp_path: Path, mode: str
+) -> None:
+    with process_cluster(tmp_path, "ab", *FLAGS) as cluster:
+        anna = await meeting.open(link(cluster.nodes["a"], "anna", mode), "anna")
+        await anna.page.locator("#state[data-state=joined]").wait_for(state="attached")
+        # Without a media node of its own, ben's node forwards none of his packets.
+        signaling_only = await asyncio.to_thread(cluster.start, "c", "--set", "media.embedded=false")
+        ben = await meeting.open(link(signaling_only, "ben", mode), "ben", [LISTENING, RECORD_DURATIONS])
+        await wait_for_mutual_video(anna, ben)
+        await ben.page.evaluate("words.splice(0)")
+        signaling_only.process.kill()
+        await ben.page.locator(".notice", has_text="Reconnecting took").wait_for()
+        await wait_for_mutual_video(anna, ben)
+        assert "Reconnecting media…" not in await says(ben, "Reconnecting…", "Connected")
+        assert await ben.page.evaluate("durations.size") == 1
 
 
 @pytest.mark.release
