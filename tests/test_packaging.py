@@ -126,6 +126,7 @@ def test_the_editable_wheel_installs_entry_point_dependencies_and_source_path(tm
     [
         ("    Building [====>      ] 45/132: ring, syn(build)\n", "45 of 132 parts, ring"),
         ("   Compiling ring v0.17.14\n", None),
+        ("    Blocking waiting for file lock on build directory\n", "waiting for another build"),
     ],
 )
 def test_build_progress_is_parsed_from_cargo_output(line: str, told: str | None) -> None:

@@ -135,6 +135,8 @@ _PIP_VERB = re.compile(r"\s*(Collecting|Downloading|Using cached|Installing) ([\
 
 
 def cargo_activity(line: str) -> str | None:
+    if "waiting for file lock" in line:
+        return "waiting for another build"
     bar = _CARGO_BAR.search(line)
     return f"{bar[1]} of {bar[2]} parts{f', {bar[3]}' if bar[3] else ''}" if bar else None
 

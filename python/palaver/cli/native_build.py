@@ -64,7 +64,11 @@ def ensure_consensus(cluster: ClusterSettings) -> None:
         from palaver.node.voter import needs_consensus  # a supervisor of workers otherwise never imports the node
 
         if needs_consensus(cluster):
-            _build_and_restart("a cluster beyond loopback needs the full native core, which is now built once")
+            if cluster.expected_machines > 1:
+                kind = "with cluster.expected_machines"
+            else:
+                kind = "over NATS" if cluster.nats else "beyond loopback"
+            _build_and_restart(f"a cluster {kind} needs the full native core, which is now built once")
 
 
 def _build_and_restart(reason: str) -> None:

@@ -93,7 +93,8 @@ def _native_node(
     try:
         from palaver.media.native import NativeMediaNode
     except ImportError as error:
-        raise StartError(f"the native media engine is missing ({error}); `make engine` builds it") from error
+        remedy = "`make engine` builds it, unless `make run` is already doing so"
+        raise StartError(f"the native media engine is missing ({error}); {remedy}") from error
 
     # Only Linux gives each datagram to the socket of its thread.
     threads = settings.threads or min(math.ceil(available_cores()), MAX_MEDIA_THREADS if IS_LINUX else 1)

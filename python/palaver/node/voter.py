@@ -44,7 +44,10 @@ def load_voter(settings: Settings, worker: Worker | None, cluster: Membership, *
     """Open a node's voter; the caller must close it. The first call must precede the membership's start. Raises StartError."""
     is_own_cluster = bool(worker and worker.invitation)
     if needs_consensus(settings.cluster) and not HAS_CONSENSUS:
-        raise StartError("the build of the first `make run` forms a cluster only on loopback: run `make setup`")
+        raise StartError(
+            "the build of the first `make run` forms a cluster only on loopback, without NATS or "
+            "cluster.expected_machines: run `make setup`"
+        )
     voter = Voter(
         name=cluster.name if worker is None else cluster.name.removesuffix(f"-{worker.number}"),
         machine=cluster.node_id if worker is None else _supervisor_id(),

@@ -68,3 +68,23 @@ def test_cli_builds_the_full_core_only_for_a_cluster_that_the_first_core_cannot_
     monkeypatch.setattr(palaver.native, "HAS_CONSENSUS", has_consensus)
     ensure_consensus(cluster)
     assert [command[-1] for command in started[:1]] == ["whole"] * builds
+
+
+@pytest.mark.parametrize(
+    ("cluster", "reason"),
+    [
+        (ClusterSettings(enabled=True, host="192.0.2.1"), "beyond loopback"),
+        (ClusterSettings(enabled=True, nats="nats://127.0.0.1:4222"), "over NATS"),
+        (ClusterSettings(enabled=True, expected_machines=3), "with cluster.expected_machines"),
+    ],
+)
+def test_cli_names_the_setting_for_which_it_builds_the_full_core(
+    started: list[Any],
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+    cluster: ClusterSettings,
+    reason: str,
+) -> None:
+    monkeypatch.setattr(palaver.native, "HAS_CONSENSUS", False)
+    ensure_consensus(cluster)
+    assert f"a cluster {reason} needs" in capsys.readouterr().err
