@@ -18,16 +18,29 @@ from harness.programs.readme import WITHOUT_BUILDS, commands, terminal
 MAKE_RUN = f"{commands()[0]} {WITHOUT_BUILDS}"
 
 
-async def test_two_guests_see_each_other_on_the_html_example_of_the_readme(meeting: Meeting, tmp_path: Path) -> None:
+def write_html_example(path: Path, node: dict[str, str]) -> None:
     (html,) = code_blocks("README.md", "html")
+    for shown, actual in {GATEWAY: "gateway", "http://127.0.0.1:7881": "http", "CODE": "code"}.items():
+        html = html.replace(shown, node[actual])
+    path.write_text(html)
+
+
+async def test_two_guests_see_each_other_on_the_html_example_of_the_readme(meeting: Meeting, tmp_path: Path) -> None:
     with terminal(tmp_path / "state") as node_terminal, terminal(tmp_path / "state", tmp_path) as server_terminal:
-        node = node_terminal.start_dev_node(MAKE_RUN)
-        for shown, actual in {GATEWAY: "gateway", "http://127.0.0.1:7881": "http", "CODE": "code"}.items():
-            html = html.replace(shown, node[actual])
-        (tmp_path / "index.html").write_text(html)
+        write_html_example(tmp_path / "index.html", node_terminal.start_dev_node(MAKE_RUN))
         server_terminal.enter(f"{sys.executable} -u -m http.server --bind 127.0.0.1 0")
         (port,) = re.findall(r"port (\d+)", server_terminal.read_until("Serving"))
         await join_as_two_people(meeting, f"http://localhost:{port}/")
+
+
+@pytest.mark.release
+async def test_html_example_of_the_readme_names_the_remedy_for_a_local_file(meeting: Meeting, tmp_path: Path) -> None:
+    with terminal(tmp_path / "state") as node_terminal:
+        write_html_example(tmp_path / "index.html", node_terminal.start_dev_node(MAKE_RUN))
+        guest = await meeting.open((tmp_path / "index.html").as_uri())
+        await guest.page.get_by_label("Your name").fill("anna")
+        await guest.page.get_by_role("button", name="Join").click()
+        await expect(guest.page.get_by_text("serve it from localhost")).to_be_visible()
 
 
 @pytest.mark.release

@@ -106,7 +106,9 @@ export async function diagnoseHandshake(lost: ConnectionLost, url: string): Prom
   const probe = (mode: RequestMode) => fetch(probeUrl, { mode, cache: "no-store", signal: AbortSignal.timeout(PROBE_MS) });
   try {
     const { status, headers, redirected, url: target } = await probe("cors");
-    const cause = redirected ? `it redirects to ${target.split("?")[0]}` : CAUSES[status] ?? "it is no gateway";
+    const isRefusedFile = status === 403 && globalThis.location?.protocol === "file:";
+    const likelyCause = isRefusedFile ? "the page is a local file: serve it from localhost" : CAUSES[status] ?? "it is no gateway";
+    const cause = redirected ? `it redirects to ${target.split("?")[0]}` : likelyCause;
     const server = headers.get("server") ?? "the server";
     const text = `${url} opens no WebSocket: ${server} answers with HTTP ${status} (${cause})`;
     const after = headers.get("retry-after") ?? ""; // seconds or a date (RFC 9110 § 10.2.3)

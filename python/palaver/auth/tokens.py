@@ -129,6 +129,8 @@ def explain_malformed_token(token: str) -> str:
         return "the client sent an undefined value: wait for the answer of the token server, and send the token from it"
     if token.startswith("{"):
         return "the client sent JSON; send the token that the JSON contains"
+    if token == "CODE" or token.startswith(("#", "http://", "https://")):  # CODE is the placeholder in the examples
+        return "send a guest code, which is only the part after # in a guest link"
     if token.count(".") != 2:
         return "a JWT has three parts, separated by dots"
     if any(character.isspace() for character in token):

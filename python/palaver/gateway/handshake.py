@@ -237,10 +237,17 @@ def origin_refusal(request: Request, origins: list[str], policy: HandshakePolicy
     """Return the refusal for a request from a page whose origin is not allowed, or None."""
     if policy.origin_allowed(origins, [*request.all("host"), *request.tokens("x-forwarded-host")]):
         return None
-    advice = (
-        f"a page from {quote_untrusted(', '.join(origins))} may not connect: add its origin to gateway.origins (for this "
-        "node's own page, this is only needed if a proxy does not forward the Host header)"
-    )
+    if origins == ["null"]:
+        remedy = (
+            "it is a local file or a sandboxed frame, so serve it from a web server, such as one on localhost (with null in "
+            "gateway.origins, every web site could connect)"
+        )
+    else:
+        remedy = (
+            "add its origin to gateway.origins (for this node's own page, this is only needed if a proxy does not forward "
+            "the Host header)"
+        )
+    advice = f"a page from {quote_untrusted(', '.join(origins))} may not connect: {remedy}"
     return HttpRefusal(HTTPStatus.FORBIDDEN, "origin not allowed", advice=advice)
 
 

@@ -18,6 +18,7 @@ pytestmark = pytest.mark.uvloop
             "'https://a.example' may not connect: add its origin to gateway.origins",
             id="origin",
         ),
+        pytest.param(request(extra=[("Origin", "null")]), "serve it from a web server", id="local file"),
         pytest.param(request("/ws?token=sesame"), "the path '/ws', but gateway.path is /v1", id="path"),
         pytest.param(request(without=["Upgrade"]), "proxy_set_header Upgrade", id="Upgrade taken away"),
         pytest.param(request(replace={"Connection": "close"}), "proxy_set_header Upgrade", id="Connection"),

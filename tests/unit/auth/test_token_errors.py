@@ -23,6 +23,9 @@ def test_token_verifier_strips_text_around_a_token(form: str) -> None:
     [
         ("undefined", "an undefined value"),
         ("[object Promise]", "an undefined value"),
+        ("CODE", "after # in a guest link"),
+        ("#abcdefghjkmnpqrstu", "after # in a guest link"),
+        ("http://127.0.0.1:7881/#abcdefghjkmnpqrstu", "after # in a guest link"),
         (token().rpartition(".")[0], "three parts"),
         (json.dumps({"token": token()}), "the client sent JSON"),
         (token()[:40] + "\n" + token()[40:], "base64 -w 0"),
