@@ -88,13 +88,14 @@ def _row(member: Mapping[str, Any]) -> tuple[str, ...]:
     if member["draining"]:
         status += ", draining"
     silence, rtt, rooms = member.get("heardS"), member.get("rttMs"), member.get("rooms")
+    is_alive = member["status"] == "alive"  # the figures of any other member are outdated
     return (
         (member["name"] or "-") + (" (this)" if member["self"] else ""),
         status,
         member.get("address") or "-",
         "/".join(filter(None, (member["region"], member["zone"]))) or "-",
-        f"{member['load'] / 10:.1f} %",
-        str(member["sessions"]),
+        f"{member['load'] / 10:.1f} %" if is_alive else "-",
+        str(member["sessions"]) if is_alive else "-",
         "-" if rtt is None else f"{rtt:.1f} ms",
         "-" if silence is None else f"{silence:.1f} s ago",
         member["nodeId"],

@@ -66,6 +66,11 @@ def test_member_table_shows_the_limiting_resource_of_a_node_at_full_capacity() -
     assert row[-2] == "media thread, full"
 
 
+def test_member_table_shows_no_load_or_sessions_of_a_lost_node() -> None:
+    rows = member_rows(member("node-1", status=status, sessions=2) for status in ("alive", "unreachable", "dead"))
+    assert [row[4:6] for row in rows] == [("0.5 %", "2"), ("-", "-"), ("-", "-")]
+
+
 def test_member_table_prints_markup_in_a_node_name_as_text() -> None:
     assert "[red]x[/]" in shown(80, None, [member("[red]x[/]")])[1]
 
