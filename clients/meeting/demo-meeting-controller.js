@@ -105,7 +105,7 @@ export class MeetingController extends CallController {
     const key = `state.${shown}`;
     if (isTextKey(key) && $("state").dataset.shown !== shown) withText($("state"), key);
     Object.assign($("state").dataset, { state, shown });
-    if (state === "joined") this.#server.setMediaConnected(shown === "joined");
+    if (state === "joined") this.#server.setMediaConnected(shown === "joined" && !awaitsMediaNode(this.call));
     if (state !== "closed") return;
     removeEventListener("languagechosen", this.#redraw);
     this.#tearDown();
@@ -213,6 +213,11 @@ function mediaState(call) {
   // A peer that never answers, such as a chat bot, has no media to wait for.
   const expected = call.connections.filter((pc) => call.kind === "node" || pc.currentRemoteDescription);
   return expected.length > 0 && expected.every(({ connectionState }) => connectionState !== "connected") ? "connecting" : "joined";
+}
+
+/** Return whether any connection to the media node is not connected, in either direction. @param {Call | null} call */
+function awaitsMediaNode(call) {
+  return call?.kind === "node" && call.connections.some(({ connectionState }) => connectionState !== "connected");
 }
 
 /** @param {Call} call @param {any} error */

@@ -28,13 +28,21 @@ LISTENING = """{
 }"""
 """Keeps what the page says of its connections, however short."""
 RECORD_DURATIONS = """{
-    globalThis.durations = new Set();
+    const connections = [];
+    globalThis.RTCPeerConnection = class extends RTCPeerConnection {
+        constructor(...options) {
+            super(...options);
+            connections.push(this);
+        }
+    };
+    globalThis.durations = [];
     addEventListener("DOMContentLoaded", () => new MutationObserver((changes) => {
+        const states = new Set(connections.map((pc) => pc.connectionState).filter((state) => state !== "closed"));
         for (const { textContent } of changes.flatMap(({ addedNodes }) => [...addedNodes]))
-            if (textContent.includes("took")) durations.add(textContent);
+            if (textContent.includes("took")) durations.push([...states]);
     }).observe(document.querySelector("#notice"), { childList: true }));
 }"""
-"""Keeps each notice with the duration of a move, however briefly it is shown."""
+"""Records the states of the open peer connections whenever a notice shows the duration of a move, however briefly."""
 RECORD_MESSAGES = """{
     globalThis.messages = [];
     globalThis.WebSocket = class extends WebSocket {
@@ -91,7 +99,7 @@ async def test_a_call_survives_killed_nodes_and_only_their_own_clients_reconnect
             assert "Reconnecting…" not in await says(ben, "Reconnecting media…")
             await wait_for_mutual_video(*people)
             await asyncio.gather(anna.wait_for_audio("ben"), ben.wait_for_audio("anna"))
-            assert await anna.page.evaluate("durations.size") == 1, "no time is shown before the media are back"
+            assert await anna.page.evaluate("durations") == [["connected"]], "one time, after the media are back"
 
 
 @pytest.mark.release
@@ -111,7 +119,7 @@ async def test_meeting_page_shows_the_duration_of_a_move_that_interrupts_no_medi
         await ben.page.locator(".notice", has_text="Reconnecting took").wait_for()
         await wait_for_mutual_video(anna, ben)
         assert "Reconnecting media…" not in await says(ben, "Reconnecting…", "Connected")
-        assert await ben.page.evaluate("durations.size") == 1
+        assert await ben.page.evaluate("durations") == [["connected"]]
 
 
 @pytest.mark.release
