@@ -22,7 +22,7 @@ from msgspec import DecodeError, Struct
 from msgspec.msgpack import decode, encode
 
 from palaver.core import CoreError
-from palaver.links.admission import Greeting, MemberAdmission
+from palaver.links.admission import EXPIRED, Greeting, MemberAdmission
 from palaver.links.port import NodeIncarnation
 
 GRACE_SECONDS: Final = 20.0
@@ -61,6 +61,8 @@ class _Peer(Struct):
     process: NodeIncarnation
     greeting: Greeting | None
     """Greeting with the best known ticket. Release 0.7 shows none in a handshake over TCP or through a relay."""
+    own_greeting: Greeting
+    """Greeting of this node at the last review of the link."""
     seen_at: float
     deadline: float | None = None
     """Time at which the link ends unless the ticket is renewed."""
@@ -96,7 +98,7 @@ class TicketGate:
     def opened(self, process: NodeIncarnation, greeting: Greeting | None) -> None:
         now = self._clock()
         self._peers = {node: peer for node, peer in self._peers.items() if now - peer.seen_at < FORGET_SECONDS}
-        self._peers[process.node] = _Peer(process, self._best_greeting(process, greeting), now)
+        self._peers[process.node] = _Peer(process, self._best_greeting(process, greeting), self.admission.greeting, now)
         if self.own_problem is None:
             self._conflicts.pop(process.node, None)
 
@@ -105,10 +107,11 @@ class TicketGate:
         peer, problem, now = self._peer(process), self._problem(process), self._clock()
         if peer is None:
             return None
-        peer.seen_at = now
+        earlier_greeting, peer.own_greeting, peer.seen_at = peer.own_greeting, self.admission.greeting, now
         if problem is None:
             peer.deadline = None
-        elif problem == self.own_problem:
+        # The member's expiry and this node's renewal can both happen between two reviews.
+        elif problem == self.own_problem or problem == EXPIRED == self.admission.ticket_problem(earlier_greeting):
             peer.deadline = now + RENEWAL_SECONDS
         elif peer.deadline is None:
             peer.deadline = now + GRACE_SECONDS

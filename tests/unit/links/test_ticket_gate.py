@@ -85,10 +85,28 @@ def test_open_link_with_a_lapsed_member_ends_after_a_delay(
     assert node.gate.review(peer.process) is None
     node.keeper.renew(node.renewal())
     assert node.refusal_of(peer)
+    assert node.gate.review(peer.process) is None
     clock.run((RENEWAL_SECONDS if cause == "renewal" else GRACE_SECONDS) - 1)
     assert node.gate.review(peer.process) is None
     clock.run(2)
     assert node.gate.review(peer.process) == node.refusal_of(peer)
+
+
+@pytest.mark.parametrize(("renewal_at", "delay"), [(SHORT - 2, GRACE_SECONDS), (SHORT + 1, RENEWAL_SECONDS)])
+def test_link_lasts_an_hour_after_a_late_renewal_even_if_no_review_saw_both_tickets_expired(
+    authority: Authority, clock: VirtualTime, renewal_at: int, delay: float
+) -> None:
+    node, peer = Node(authority, clock, SHORT), Node(authority, clock, SHORT)
+    node.link(peer)
+    clock.run(renewal_at)
+    node.keeper.renew(node.renewal())
+    assert node.gate.review(peer.process) is None
+    clock.run(SHORT + 1 - renewal_at)
+    assert node.gate.review(peer.process) is None
+    clock.run(delay - 1)
+    assert node.gate.review(peer.process) is None
+    clock.run(2)
+    assert node.gate.review(peer.process) == EXPIRED
 
 
 def test_replayed_greeting_does_not_undo_a_renewal(authority: Authority, clock: VirtualTime) -> None:
