@@ -214,7 +214,7 @@ class CertificateManager:
 
     def _prepare_handshake(self) -> ssl.SSLContext | None:
         """Return the TLS context of the pending challenge, or None. Called for each new socket, so that no worker is late."""
-        if self.certificate is None and not self.is_ordering_process:
+        if not self._has_certificate.is_set() and not self.is_ordering_process:
             with suppress(SettingsError):  # `run` reports the error
                 self._load_changed_files()
         version = self._polled[self._store.challenge_file].recent()
