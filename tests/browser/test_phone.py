@@ -80,6 +80,7 @@ async def test_the_call_element_hides_screen_sharing_if_the_browser_lacks_it(mee
     node = await meeting.node()
     page = await meeting.page_with_element([NO_SCREEN], room=ROOM, token=node.token("anna", room=ROOM))
     await page.get_by_role("button", name="Join").click()
+    await expect(page.get_by_role("status")).to_have_text("Nobody else is here yet.")
     await expect(page.get_by_role("button", name="Camera")).to_be_visible()
     await expect(page.get_by_role("button", name="Share screen")).to_be_hidden()
     await page.evaluate("document.querySelector('palaver-call').toggle('screen')")
