@@ -11,7 +11,7 @@ from aiohttp import web
 from playwright.async_api import Page, expect
 
 from harness.apps.web_app import serve_application
-from harness.browsers.browser import chromium, participant
+from harness.browsers.browser import WebSocketProxy, chromium, participant
 from harness.browsers.meeting_page import PUT_ELEMENT, ROOM, Meeting
 from harness.clients.operator import ADMIN_TOKEN
 from harness.suite.waiting import TIMEOUT_SECONDS
@@ -246,6 +246,24 @@ async def test_a_moderator_sees_waiting_room_requests_and_admits_a_guest_whose_t
         await expect(page.locator("palaver-tile")).to_have_count(2)
     await expect(guest).to_have_count(0)
     assert await ben.locator("palaver-call").evaluate("(call) => call.client.you.role") == "presenter"
+
+
+async def test_devices_that_are_toggled_while_waiting_for_the_join_start_the_call_in_that_state(
+    meeting: Meeting,
+) -> None:
+    node, wire = await meeting.node(), WebSocketProxy()
+    page = await meeting.page(wire=wire)
+    wire.gate.clear()
+    await page.evaluate(PUT_ELEMENT, {"url": node.url, "token": node.token("anna", room=ROOM), "camera": "off"})
+    await page.get_by_role("button", name="Join").click()
+    for source in ("microphone", "camera", "screen"):
+        await page.locator("palaver-call").evaluate("(call, source) => call.toggle(source)", source)
+    await expect(page.get_by_role("status")).to_have_text("join first to share your screen")
+    wire.gate.set()
+    await expect(page.get_by_role("status")).to_have_text("Nobody else is here yet.")
+    await expect(page.locator("palaver-tile[part~=camera]")).to_be_visible()
+    await expect(page.get_by_role("button", name="Microphone off")).to_be_visible()
+    assert await page.evaluate(TRACKS) == [None, None]
 
 
 @pytest.mark.release  # test_demo_page_errors.py has the same on the meeting page

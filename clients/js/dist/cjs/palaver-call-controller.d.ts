@@ -82,7 +82,7 @@ export declare class CallController extends Emitter<CallControllerEvents> {
     protected makePublisher(call: Call): DevicePublisher;
     /** Return whether your token and role allow you to send a source. */
     maySend(source: Source): boolean;
-    /** Turn your microphone or camera on or off, or start or stop sharing your screen. */
+    /** Turn your microphone or camera on or off, also while you wait for the join, or start or stop sharing your screen. */
     toggle(source: Device | "screen"): Promise<void>;
     /** Turn your devices off and leave the room. */
     leave(): Promise<void>;

@@ -134,9 +134,21 @@ class CallController extends palaver_emitter_js_1.Emitter {
         return role !== "observer" && grants["canPublish"] !== false && !grants["hidden"] && isListed;
     }
     async toggle(source) {
-        if (this.view.problem)
+        if (this.view.problem && this.view.state !== "waiting")
             this.#update({ problem: null });
-        await this.#media?.publisher.toggle(source);
+        if (this.#media)
+            await this.#media.publisher.toggle(source);
+        else if (this.view.state !== "closed")
+            this.#toggleBeforeJoin(source);
+    }
+    #toggleBeforeJoin(source) {
+        if (source === "screen")
+            return this.#update({ problem: new palaver_errors_js_1.PalaverError("join first to share your screen", "wrong_state") });
+        if (this.#activeDevices.includes(source))
+            return this.devices.close([source]);
+        this.#options = { ...this.#options, [source]: true };
+        this.devices.wanted.add(source);
+        this.devices.emit("change", {});
     }
     async leave() {
         this.#hasLeft = true;

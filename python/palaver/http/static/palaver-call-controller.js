@@ -142,11 +142,23 @@ export class CallController extends Emitter {
         const isListed = !Array.isArray(sources) || sources.length === 0 || sources.includes(source);
         return role !== "observer" && grants["canPublish"] !== false && !grants["hidden"] && isListed;
     }
-    /** Turn your microphone or camera on or off, or start or stop sharing your screen. */
+    /** Turn your microphone or camera on or off, also while you wait for the join, or start or stop sharing your screen. */
     async toggle(source) {
-        if (this.view.problem)
+        if (this.view.problem && this.view.state !== "waiting")
             this.#update({ problem: null });
-        await this.#media?.publisher.toggle(source);
+        if (this.#media)
+            await this.#media.publisher.toggle(source);
+        else if (this.view.state !== "closed")
+            this.#toggleBeforeJoin(source);
+    }
+    #toggleBeforeJoin(source) {
+        if (source === "screen")
+            return this.#update({ problem: new PalaverError("join first to share your screen", "wrong_state") });
+        if (this.#activeDevices.includes(source))
+            return this.devices.close([source]);
+        this.#options = { ...this.#options, [source]: true };
+        this.devices.wanted.add(source); // the join opens the device
+        this.devices.emit("change", {});
     }
     /** Turn your devices off and leave the room. */
     async leave() {
