@@ -259,11 +259,26 @@ async def test_devices_that_are_toggled_while_waiting_for_the_join_start_the_cal
     for source in ("microphone", "camera", "screen"):
         await page.locator("palaver-call").evaluate("(call, source) => call.toggle(source)", source)
     await expect(page.get_by_role("status")).to_have_text("join first to share your screen")
+    await expect(page.locator("[part=mirror] video")).to_be_visible()
     wire.gate.set()
     await expect(page.get_by_role("status")).to_have_text("Nobody else is here yet.")
     await expect(page.locator("palaver-tile[part~=camera]")).to_be_visible()
     await expect(page.get_by_role("button", name="Microphone off")).to_be_visible()
     assert await page.evaluate(TRACKS) == [None, None]
+
+
+async def test_leaving_before_the_join_closes_a_device_that_was_toggled_on(meeting: Meeting) -> None:
+    node = await meeting.node()
+    node.node.plane.administration.prepared.prepare(PrepareRoom(ROOM, opens_at=time.time() + 3600))
+    page = await meeting.page_with_element(token=node.token("anna", room=ROOM), auto="", preview="off", **OFF)
+    await expect(page.get_by_role("status")).to_contain_text("The call opens at")
+    track = await page.locator("palaver-call").evaluate_handle(
+        "(call) => call.toggle('camera').then(() => call.devices.tracks.camera)"
+    )
+    assert await track.evaluate("(track) => track.readyState") == "live"
+    await expect(page.get_by_role("status")).to_contain_text("The call opens at")
+    await page.get_by_role("button", name="Leave").click()
+    assert await track.evaluate("(track) => track.readyState") == "ended"
 
 
 @pytest.mark.release  # test_demo_page_errors.py has the same on the meeting page

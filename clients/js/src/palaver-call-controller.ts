@@ -123,7 +123,7 @@ export class CallController extends Emitter<CallControllerEvents> {
     const state = error?.reason === "room_locked" ? "knocking" : "waiting";
     const problem = state === "waiting" ? error : null;
     const causeOf = (problem: any) => problem?.data?.busy ?? problem?.reason;
-    if (state !== this.view.state || causeOf(problem) !== causeOf(this.view.problem)) this.#update({ state, problem });
+    if (state !== this.view.state || (problem && causeOf(problem) !== causeOf(this.view.problem))) this.#update({ state, problem });
   }
 
   #onAbsence(reason: "away" | "strangers"): void {
@@ -189,15 +189,15 @@ export class CallController extends Emitter<CallControllerEvents> {
   async toggle(source: Device | "screen"): Promise<void> {
     if (this.view.problem && this.view.state !== "waiting") this.#update({ problem: null });
     if (this.#media) await this.#media.publisher.toggle(source);
-    else if (this.view.state !== "closed") this.#toggleBeforeJoin(source);
+    else if (this.view.state !== "closed") await this.#toggleBeforeJoin(source);
   }
 
-  #toggleBeforeJoin(source: Device | "screen"): void {
+  async #toggleBeforeJoin(source: Device | "screen"): Promise<void> {
     if (source === "screen") return this.#update({ problem: new PalaverError("join first to share your screen", "wrong_state") });
     if (this.#activeDevices.includes(source)) return this.devices.close([source]);
     this.#options = { ...this.#options, [source]: true };
-    this.devices.wanted.add(source); // the join opens the device
-    this.devices.emit("change", {});
+    this.#cleanups.push(() => this.devices.close([source])); // leaving before the join closes no other device
+    await this.devices.open([source]);
   }
 
   /** Turn your devices off and leave the room. */

@@ -8,7 +8,7 @@ function Call({ query }) {
   return <main>
     <p role="status">{error?.message ?? state}</p>
     {participants.map((who) => <Tile key={who.id} who={who} style={{ maxWidth: "20rem" }} />)}
-    <button onClick={() => toggle("microphone")}>{you?.on.microphone ? "Mute" : "Unmute"}</button>
+    {you && <button onClick={() => toggle("microphone")}>{you.on.microphone ? "Mute" : "Unmute"}</button>}
   </main>;
 }
 

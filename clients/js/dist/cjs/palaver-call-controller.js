@@ -73,7 +73,7 @@ class CallController extends palaver_emitter_js_1.Emitter {
         const state = error?.reason === "room_locked" ? "knocking" : "waiting";
         const problem = state === "waiting" ? error : null;
         const causeOf = (problem) => problem?.data?.busy ?? problem?.reason;
-        if (state !== this.view.state || causeOf(problem) !== causeOf(this.view.problem))
+        if (state !== this.view.state || (problem && causeOf(problem) !== causeOf(this.view.problem)))
             this.#update({ state, problem });
     }
     #onAbsence(reason) {
@@ -139,16 +139,16 @@ class CallController extends palaver_emitter_js_1.Emitter {
         if (this.#media)
             await this.#media.publisher.toggle(source);
         else if (this.view.state !== "closed")
-            this.#toggleBeforeJoin(source);
+            await this.#toggleBeforeJoin(source);
     }
-    #toggleBeforeJoin(source) {
+    async #toggleBeforeJoin(source) {
         if (source === "screen")
             return this.#update({ problem: new palaver_errors_js_1.PalaverError("join first to share your screen", "wrong_state") });
         if (this.#activeDevices.includes(source))
             return this.devices.close([source]);
         this.#options = { ...this.#options, [source]: true };
-        this.devices.wanted.add(source);
-        this.devices.emit("change", {});
+        this.#cleanups.push(() => this.devices.close([source]));
+        await this.devices.open([source]);
     }
     async leave() {
         this.#hasLeft = true;

@@ -79,7 +79,7 @@ export class CallController extends Emitter {
         const state = error?.reason === "room_locked" ? "knocking" : "waiting";
         const problem = state === "waiting" ? error : null;
         const causeOf = (problem) => problem?.data?.busy ?? problem?.reason;
-        if (state !== this.view.state || causeOf(problem) !== causeOf(this.view.problem))
+        if (state !== this.view.state || (problem && causeOf(problem) !== causeOf(this.view.problem)))
             this.#update({ state, problem });
     }
     #onAbsence(reason) {
@@ -149,16 +149,16 @@ export class CallController extends Emitter {
         if (this.#media)
             await this.#media.publisher.toggle(source);
         else if (this.view.state !== "closed")
-            this.#toggleBeforeJoin(source);
+            await this.#toggleBeforeJoin(source);
     }
-    #toggleBeforeJoin(source) {
+    async #toggleBeforeJoin(source) {
         if (source === "screen")
             return this.#update({ problem: new PalaverError("join first to share your screen", "wrong_state") });
         if (this.#activeDevices.includes(source))
             return this.devices.close([source]);
         this.#options = { ...this.#options, [source]: true };
-        this.devices.wanted.add(source); // the join opens the device
-        this.devices.emit("change", {});
+        this.#cleanups.push(() => this.devices.close([source])); // leaving before the join closes no other device
+        await this.devices.open([source]);
     }
     /** Turn your devices off and leave the room. */
     async leave() {
