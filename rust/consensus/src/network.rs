@@ -10,6 +10,7 @@ use openraft::raft::{
     AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
     VoteRequest, VoteResponse,
 };
+use openraft::type_config::TypeConfigExt;
 use openraft::type_config::alias::{LogIdOf, SnapshotOf, VoteOf};
 use openraft::{AnyError, Raft};
 use serde::de::DeserializeOwned;
@@ -79,6 +80,7 @@ enum Message {
 struct Calls {
     last_number: u64,
     linked: BTreeSet<VoterId>,
+    awaited_links: BTreeMap<VoterId, oneshot::Sender<()>>,
     unanswered: BTreeMap<(VoterId, u64), oneshot::Sender<Value>>,
     outgoing: Vec<(VoterId, Vec<u8>)>,
 }
@@ -96,6 +98,7 @@ impl Network {
         let mut calls = lock(&self.0);
         if is_linked {
             calls.linked.insert(peer);
+            calls.awaited_links.remove(&peer);
         } else {
             calls.linked.remove(&peer);
             calls.unanswered.retain(|(receiver, _), _| *receiver != peer);
@@ -124,6 +127,16 @@ impl Network {
             }
             Err(_) => {}
         }
+    }
+
+    /// Return a channel that closes once the peer has a link, or when a later caller waits for the same peer.
+    fn await_link(&self, peer: VoterId) -> oneshot::Receiver<()> {
+        let (sender, receiver) = oneshot::channel();
+        let mut calls = lock(&self.0);
+        if !calls.linked.contains(&peer) {
+            calls.awaited_links.insert(peer, sender);
+        }
+        receiver
     }
 
     fn send(&self, receiver: VoterId, request: Request) -> oneshot::Receiver<Value> {
@@ -206,9 +219,13 @@ impl RaftNetworkV2<Types> for Peer {
         &mut self,
         vote: VoteOf<Types>,
         snapshot: SnapshotOf<Types, Values>,
-        _cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
+        cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
+        // A failure would delay the next attempt by up to 5 s, because `reset_backoff` does not apply to snapshots.
+        if Types::cancellable_by(self.network.await_link(self.id), cancel).await.is_none() {
+            return Err(ReplicationClosed::new("the snapshot is no longer needed").into());
+        }
         Ok(self.call(Request::Snapshot(vote, MapState { meta: snapshot.meta, values: snapshot.snapshot })).await?)
     }
 

@@ -6,7 +6,7 @@ import math
 
 import pytest
 
-from harness.histories.voter_logs import assert_logs_agree
+from harness.histories.voter_logs import assert_logs_agree, replay
 from harness.processes.settings import node_settings
 from harness.simulation.nodes import Cluster, WaitingClient
 from harness.simulation.plane import Refusal
@@ -66,6 +66,19 @@ def test_a_newer_disk_takes_the_history_of_the_restored_majority(forgotten: int)
     split(cluster, leader(cluster), seconds=12)
     assert all(claimant.holds for claimant in claimants)
     assert_one_holder_at_a_time(claimants)
+
+
+@pytest.mark.parametrize("missed", [20, 520], ids=["entries", "snapshot"])
+def test_a_restarted_voter_catches_up_within_a_second(missed: int) -> None:
+    cluster = expecting(3)(*"abc")
+    for pause in (10, 12, 14):  # openraft retries every 5 s, so the starts fall at different times between retries
+        name = max(cluster.others(leader(cluster)))
+        stop_orderly(cluster, name)
+        use_leases(cluster, missed)
+        cluster.advance(pause)
+        cluster.start(name)
+        cluster.advance(1)
+        assert max(replay(name, cluster.votes[name])) == max(cluster.votes[leader(cluster)])
 
 
 def test_two_machines_whose_backups_name_each_other_grant_leases() -> None:
