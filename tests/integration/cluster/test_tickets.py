@@ -289,6 +289,8 @@ async def test_first_expired_node_loses_its_links_and_returns_when_all_have_expi
 def test_node_with_a_ticket_of_a_revoked_key_gets_no_link_until_it_is_invited_again(site: Site) -> None:
     site.install(a=YEAR, b=YEAR, c=YEAR)
     site.nodes["c"].running.kill()
+    # Over NATS, the links of a killed node end only after a time of silence.
+    poll_until(lambda: all(metrics(site.nodes[name].http)["palaver_links_open"] == 1 for name in "ab"))
     old_key = Authority.open(site.cluster.directory / "authority").ledger.keys[0].id
     opened = site.opened_links("a")
     site.change_keys("rotate")
