@@ -195,6 +195,7 @@ async def test_retry_at_any_node_repeats_the_failed_part_and_ends_with_one_furth
     index.write_text("damaged")
     nodes.start(*names.split())
     assert (await nodes.final_event()).error.startswith("the part of b")
+    await wait_until(lambda: all(part_folder.read_status(tmp_path / disk / "monday").is_final for disk in SPANS))
     await wait_until(lambda: not any(tmp_path.glob(f"*/*/{part_folder.UNRELEASED_FILE}")))
     index.write_text(intact)
     nodes.events.clear()
