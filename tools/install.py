@@ -214,19 +214,24 @@ def is_current_engine(built: Path) -> bool:
     return built.exists() and built.stat().st_mtime >= max(each.stat().st_mtime for each in sources)
 
 
-def run_in_background(venv: Path) -> IO[str]:
-    """Run with a low priority, and end when standard input closes.
-
-    Wait until no other background build of this tree is running, and return the lock that makes later ones wait.
-    """
+def stop_when_input_closes() -> None:
+    """Stop this process and the compilers when standard input closes, which happens however the parent process ends."""
     os.setsid()
-    os.nice(BACKGROUND_NICENESS)
 
     def end() -> None:
-        sys.stdin.read()
+        while os.read(sys.stdin.fileno(), 1):  # a thread that waits in `sys.stdin.read` aborts the interpreter's exit
+            pass
         os.killpg(0, signal.SIGTERM)
 
     threading.Thread(target=end, daemon=True).start()
+
+
+def run_in_background(venv: Path) -> IO[str]:
+    """Run with a low priority.
+
+    Wait until no other background build of this tree is running, and return the lock that makes later ones wait.
+    """
+    os.nice(BACKGROUND_NICENESS)
     lock = (venv / "engine.lock").open("w")
     fcntl.flock(lock, fcntl.LOCK_EX)
     return lock
@@ -361,9 +366,12 @@ def main() -> None:  # noqa: PLR0912
         action="store_true",
         help="build with low priority until standard input closes, unless another process builds the same",
     )
+    arguments.add_argument("--attached", action="store_true", help="stop the build when standard input closes")
     asked = arguments.parse_args()
     venv = asked.venv.resolve()
     venv.mkdir(exist_ok=True)
+    if asked.attached or asked.behind:
+        stop_when_input_closes()
     if asked.behind:
         lock = run_in_background(venv)  # noqa: F841 - the lock lasts until this process ends
         if ENGINE.exists():

@@ -75,9 +75,11 @@ def _build_and_restart(reason: str) -> None:
     if not INSTALL.exists():
         return
     print_error(f"palaver: {reason}; this takes some minutes")
-    built = subprocess.run([sys.executable, INSTALL, sys.prefix, "--core", "whole"], stdout=sys.stderr)
-    if built.returncode:
-        sys.exit(built.returncode)
+    command: list[str | Path] = [sys.executable, INSTALL, sys.prefix, "--attached", "--core", "whole"]
+    # The end of the pipe tells the build that this process has ended.
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=sys.stderr) as build:
+        if build.wait():
+            sys.exit(build.returncode)
     os.execv(sys.executable, [sys.executable, "-m", "palaver", *sys.argv[1:]])
 
 

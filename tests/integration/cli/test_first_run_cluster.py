@@ -6,6 +6,8 @@ The commands and tools/install.py are the real ones. A script replaces cargo, an
 from __future__ import annotations
 
 import os
+import signal
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -16,6 +18,7 @@ from harness.processes.command import clean_environ
 from harness.processes.process import TOLERATES_STALLS, NodeProcess, dev_command, write_settings
 from harness.releases.first_run import FreshClone
 from harness.suite.suites import for_release
+from harness.suite.waiting import poll_until
 from palaver.cli.native_build import ENGINE
 from palaver.core import _native
 
@@ -26,6 +29,12 @@ mkdir -p "$5/$3/examples"
 ln -s "{_native.__file__}" "$5/$3/lib_native.so"
 ln -s "{ENGINE}" "$5/$3/examples/lib_engine.so"
 """
+ENDLESS_CARGO = """#!/bin/sh
+[ "$1" = --version ] && exec echo cargo 1.999
+sleep 600 &
+echo $! > compiler.pid
+wait
+"""
 WITHOUT_CONSENSUS = """
 import os, palaver.core._native as core
 core.HAS_CONSENSUS = not os.path.islink(core.__file__)
@@ -33,10 +42,10 @@ core.HAS_CONSENSUS = not os.path.islink(core.__file__)
 """Start-up module that makes the core lack consensus, until the installer has replaced the link to the core by a copy."""
 
 
-@pytest.mark.parametrize("command", ["dev", *for_release("serve")])
-def test_node_of_a_cluster_beyond_loopback_builds_the_full_core_once_and_starts(tmp_path: Path, command: str) -> None:
+def prepare_node(tmp_path: Path, cargo: str, command: str = "dev"):
+    """Create a clone whose core lacks consensus, and return the command line and environment of a node that needs it."""
     clone = FreshClone(tmp_path)
-    (tmp_path / "bin/cargo").write_text(CARGO)
+    (tmp_path / "bin/cargo").write_text(cargo)
     (tmp_path / "python/first_core.py").write_text(WITHOUT_CONSENSUS)
     (paths,) = tmp_path.glob(".venv/lib/python*/site-packages/palaver.pth")
     paths.write_text(f"{paths.read_text()}import first_core\n")
@@ -55,9 +64,33 @@ def test_node_of_a_cluster_beyond_loopback_builds_the_full_core_once_and_starts(
     line = dev_command(tmp_path / "state", *flags, "--set", "media.embedded=false", python=clone.python)
     if command == "serve":
         line[line.index("dev") : line.index("dev") + 1] = "serve", "--config", write_settings(tmp_path)
-    environment = clean_environ(PATH=f"{tmp_path / 'bin'}:{os.environ['PATH']}", PYTHONPATH="", **TOLERATES_STALLS)
+    return line, clean_environ(PATH=f"{tmp_path / 'bin'}:{os.environ['PATH']}", PYTHONPATH="", **TOLERATES_STALLS)
+
+
+@pytest.mark.parametrize("command", ["dev", *for_release("serve")])
+def test_node_of_a_cluster_beyond_loopback_builds_the_full_core_once_and_starts(tmp_path: Path, command: str) -> None:
+    line, environment = prepare_node(tmp_path, CARGO, command)
     with NodeProcess(line, environment=environment) as node:
         assert ask(node.http, "/readyz") == (200, "ok\n")
         node.stop()
         assert "needs the full native core" in node.ended()[1]
     assert (tmp_path / "cargo.log").read_text() == "release\n"
+
+
+def has_ended(pid: str) -> bool:
+    try:
+        return not Path("/proc", pid, "cmdline").read_text()
+    except OSError:
+        return True
+
+
+@pytest.mark.parametrize("signal_name", ["SIGTERM", *for_release("SIGINT", "SIGKILL")])
+def test_build_of_the_full_core_stops_with_its_node(tmp_path: Path, signal_name: str) -> None:
+    line, environment = prepare_node(tmp_path, ENDLESS_CARGO)
+    compiler = tmp_path / "compiler.pid"
+    with subprocess.Popen(line, env=environment) as node:
+        try:
+            poll_until(lambda: compiler.exists() and compiler.read_text())
+        finally:
+            node.send_signal(signal.Signals[signal_name])
+    poll_until(lambda: has_ended(compiler.read_text().strip()))

@@ -22,11 +22,13 @@ def started(monkeypatch: pytest.MonkeyPatch) -> list[Any]:
     """What was run, and what became of the process; nothing is."""
     seen: list[Any] = []
 
-    def run(command: list[Any], **_: Any) -> subprocess.CompletedProcess[str]:
-        seen.append(command)
-        return subprocess.CompletedProcess(command, 0)
+    start = subprocess.Popen
 
-    monkeypatch.setattr(subprocess, "run", run)
+    def record(command: list[Any], **_: Any) -> subprocess.Popen[bytes]:
+        seen.append(command)
+        return start(["true"])
+
+    monkeypatch.setattr(subprocess, "Popen", record)
     monkeypatch.setattr(os, "execv", lambda *command: seen.append(command))
     return seen
 
@@ -47,7 +49,7 @@ def test_cli_rebuilds_a_native_extension_that_lacks_the_simulator_and_restarts_t
     ensure_complete_core()
     (build, again) = started
     assert Path(build[1]).is_file()
-    assert build[2:] == [sys.prefix, "--core", "whole"]
+    assert build[2:] == [sys.prefix, "--attached", "--core", "whole"]
     assert again == (sys.executable, [sys.executable, "-m", "palaver", "simulate", "list"])
 
 
