@@ -41,6 +41,7 @@ from palaver.links.port import (
 from palaver.links.ticket_poll import TicketPoll
 from palaver.links.tickets import REVIEW_SECONDS, TicketGate
 from palaver.native import EncryptedLinkPipe
+from palaver.observe import member_names
 from palaver.timeouts import timeout_after
 
 log = logging.getLogger(__name__)
@@ -404,6 +405,8 @@ class ClusterLinks(OpenLinks[Link]):
         self.tickets.opened(out.member, _with_ticket(out.greeting))
         link = self._links[node] = Link(self, self.handshaker.pairwise, out, into, self._max_waiting)
         self._monitor.links[node] = link.liveness
+        if (member := self._cluster.member(node)) is not None:  # gossip's event about a new member may come later
+            member_names.set_name(node, member.name)
         log.info("opened a link to a member", extra={"member": node, "life": link.member.life})
         link.start()  # must come first: the listener may send immediately and find that the link has already ended
         self._notify(self._listener.linked, link.member)

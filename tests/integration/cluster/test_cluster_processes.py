@@ -56,6 +56,14 @@ def eight(whole: ProcessCluster) -> ProcessCluster:
     return whole
 
 
+def test_log_names_the_member_of_each_opened_link(eight: ProcessCluster) -> None:
+    names = {node.node_id: name for name, node in eight.nodes.items()}
+    entries = [entry for node in eight.alive for entry in node.running.logged("opened a link to a member")]
+    assert entries
+    for entry in entries:
+        assert entry.get("memberName") == names[entry["member"]]
+
+
 @pytest.mark.default_timeouts
 def test_ban_at_one_node_applies_at_all_nodes(eight: ProcessCluster) -> None:
     ban = eight.nodes["c"].post("/v1/bans", {"identity": "mallory"})["ban"]
