@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import socket
 from collections.abc import Iterator, Sequence
-from datetime import UTC, datetime
 from typing import Final
 
 import ifaddr
@@ -55,10 +54,6 @@ class AuthorityError(Exception):
         """Type of the authority's error without its prefix, such as "caa". Empty if the authority has named none."""
         self.retry_after = 0.0
         """Time for which the authority wants no further request, in seconds."""
-
-
-def format_time(timestamp: float) -> str:
-    return f"{datetime.fromtimestamp(timestamp, UTC):%Y-%m-%d %H:%M:%S} UTC"
 
 
 def explain_error(error: AuthorityError, domain: str, route_problems: Sequence[str]) -> str:

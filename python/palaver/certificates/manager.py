@@ -21,7 +21,6 @@ from palaver.certificates.causes import (
     AuthorityError,
     explain_error,
     find_route_problems,
-    format_time,
     resolve_records,
 )
 from palaver.certificates.schedule import DAY, HOUR, ORDER_SECONDS, OrderHistory, renewal_time
@@ -32,6 +31,7 @@ from palaver.gateway.client_hello import ACME_PROTOCOL
 from palaver.net.http_client import HttpClient, HttpResponse
 from palaver.net.outgoing import RequestFailed
 from palaver.settings import Settings, Worker
+from palaver.settings.tls import format_time
 from palaver.storage.disk_access import accesses_disk
 from palaver.storage.disk_threads import RECENT_SECONDS, PolledFile, on_disk
 from palaver.storage.private_file import write_private

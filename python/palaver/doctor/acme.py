@@ -7,6 +7,7 @@ import time
 from palaver.doctor.check_target import CheckTarget
 from palaver.doctor.finding import Finding, warning
 from palaver.errors import SettingsError
+from palaver.settings.tls import format_time
 from palaver.tasks import run_in_daemon_thread
 
 
@@ -14,7 +15,7 @@ async def check(target: CheckTarget) -> list[Finding]:
     settings = target.settings
     if not settings.acme.domain or target.running is not None:
         return []
-    from palaver.certificates.causes import NO_RECORD, find_route_problems, format_time, resolve_records
+    from palaver.certificates.causes import NO_RECORD, find_route_problems, resolve_records
     from palaver.certificates.store import CertificateStore
 
     problems: list[str] = []

@@ -23,6 +23,7 @@ from palaver.settings import ClusterSettings
 from palaver.settings.addresses import host_addresses, url_host
 from palaver.settings.cluster_rules import parse_advertised
 from palaver.settings.remarks import explain_loopback_advertised, is_loopback_advertised
+from palaver.settings.tls import format_time
 from palaver.tasks import run_in_daemon_thread
 from palaver.timeouts import timeout_after
 
@@ -117,7 +118,9 @@ def check_ticket(end: float | None, now: float) -> Iterator[Finding]:
     if end < now:
         yield Finding(f"{subject} has expired: {advice}")
     elif end - now < TICKET_WARNING_SECONDS:
-        yield warning(f"{subject} expires in {(end - now) / 86_400:.0f} days: {advice}")
+        days = round((end - now) / 86_400)
+        when = f"in {days} days" if days > 1 else f"on {format_time(end)}"
+        yield warning(f"{subject} expires {when}: {advice}")
 
 
 def check_own_key(listed: Sequence[str], own: str) -> Iterator[Finding]:

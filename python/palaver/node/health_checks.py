@@ -5,7 +5,6 @@ from __future__ import annotations
 import time
 import zlib
 from collections.abc import Iterable, Iterator
-from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final
 
 from palaver.links.identity_query import TwinReplacement
@@ -18,7 +17,7 @@ from palaver.node.voter_health import advise_on_votes, check_votes
 from palaver.observe.load import Resource
 from palaver.records.record_kinds import kind_named
 from palaver.settings.addresses import redacted_source
-from palaver.settings.tls import certificate_expiry
+from palaver.settings.tls import certificate_expiry, format_time
 from palaver.sharing.wire import OLDEST_RELEASE
 from palaver.webhooks.callbacks import EVENT_CALLBACK
 
@@ -197,8 +196,7 @@ def check_acme(node: NodeParts) -> Iterator[HealthIssue]:
         summary = f"the gateway has no {'' if end is None else 'valid '}certificate for {domain}"
         yield HealthIssue("certificate", summary, problem or "the node is ordering one", subject="acme.domain")
     elif problem:
-        day = f"{datetime.fromtimestamp(end, UTC):%Y-%m-%d}"
-        summary = f"the certificate for {domain} expires on {day} and has not been renewed"
+        summary = f"the certificate for {domain} expires on {format_time(end)} and has not been renewed"
         yield HealthIssue("certificate", summary, problem, subject="acme.domain", may_wait=True)
 
 
@@ -207,8 +205,8 @@ def check_expiries(node: NodeParts) -> Iterator[HealthIssue]:
     for setting, expiry in find_expiries(node):
         # The authority may advise a later renewal than usual. `check_acme` reports a failed renewal.
         if setting != "acme.domain" and expiry.timestamp - now < expiry.warning_seconds:
-            day = f"{datetime.fromtimestamp(expiry.timestamp, UTC):%Y-%m-%d}"
-            summary = f"{setting} {'expires' if expiry.timestamp > now else 'expired'} on {day}"
+            verb = "expires" if expiry.timestamp > now else "expired"
+            summary = f"{setting} {verb} on {format_time(expiry.timestamp)}"
             yield HealthIssue("certificate", summary, expiry.advice, subject=setting, may_wait=expiry.timestamp > now)
 
 

@@ -130,6 +130,11 @@ def certificate_expiry(certificate: str) -> float | None:
         return None
 
 
+def format_time(timestamp: float) -> str:
+    """Format a Unix time for messages about the expiry or renewal of a certificate or ticket."""
+    return f"{datetime.fromtimestamp(timestamp, UTC):%Y-%m-%d %H:%M:%S} UTC"
+
+
 def is_certificate_for(certificate: str, host: str) -> bool:
     """Return whether the first certificate in a PEM text names a host, directly or by a wildcard. Raises ValueError."""
     from cryptography import x509

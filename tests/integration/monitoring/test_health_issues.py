@@ -42,6 +42,7 @@ from palaver.cluster import Authority, ClusterMember
 from palaver.core import events as told
 from palaver.doctor import CheckTarget
 from palaver.doctor.certificate import check as check_certificates
+from palaver.doctor.cluster import check_ticket
 from palaver.errors import PalaverError
 from palaver.media import engine_choice
 from palaver.net.acceptor import RESERVED_DESCRIPTORS
@@ -583,6 +584,19 @@ async def test_certificate_of_six_days_is_only_reported_once_its_renewal_is_late
         assert ("certificate" in await attention(node)) == is_reported
         findings = await check_certificates(CheckTarget(node_settings(http=files), tmp_path))
         assert any("expires" in finding.message for finding in findings) == is_reported
+
+
+async def test_warnings_about_a_near_expiry_name_the_time_of_day(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    now = datetime.now(UTC)
+    end = now + timedelta(hours=1)
+    warning = f"expires on {end:%Y-%m-%d %H:%M:%S} UTC"
+    files = tls.certificate(tmp_path, trustme.CA(), not_before=end - timedelta(days=6), not_after=end)
+    async with watched(gateway=files):
+        assert f"gateway.tls_certificate {warning}" in caplog.text
+    (finding,) = check_ticket(end.timestamp(), now.timestamp())
+    assert warning in finding.message
 
 
 async def test_expiring_certificate_is_logged_at_startup_after_a_reload_and_daily(
