@@ -117,6 +117,15 @@ class Site:
         assert text in said
         assert not WRONG_ADVICE.search(f"{said} {self.issues(name)}"), said
 
+    def expect_all_expired(self, name: str) -> None:
+        """Wait for the last expiry, and then for the issue. Tickets expire seconds apart, and the issues change with each."""
+        text = "tickets of all running members have expired"
+        poll_until(
+            lambda: all(text in self.issues(node).get("ticket", "") for node in self.nodes),
+            lambda: str([*map(self.issues, self.nodes)]),
+        )
+        self.expect_issue(name, "ticket", text)
+
     def expect_healthy(self) -> None:
         self.cluster.wait_until_formed()
         poll_until(lambda: not any(map(self.issues, "abc")), lambda: str([*map(self.issues, "abc")]))
@@ -215,7 +224,7 @@ async def test_expired_cluster_keeps_its_call_and_is_renewed_one_node_at_a_time(
     site.install(a=SHORT, b=SHORT, c=SHORT)
     async with running_call(site) as call:
         holders = call.holders()
-        await asyncio.to_thread(site.expect_issue, "a", "ticket", "tickets of all running members have expired")
+        await asyncio.to_thread(site.expect_all_expired, "a")
         await call.expect_one_room()
         await asyncio.to_thread(site.renew, "a")
         await asyncio.to_thread(site.expect_issue, "a", "ticket", "for b, c, renew the ticket")
@@ -236,7 +245,7 @@ async def test_expired_cluster_keeps_its_call_and_is_renewed_one_node_at_a_time(
 async def test_call_ends_up_in_one_room_if_expired_nodes_are_renewed_by_restarts(site: Site) -> None:
     site.install(a=SHORT, b=SHORT, c=SHORT)
     async with running_call(site) as call:
-        await asyncio.to_thread(site.expect_issue, "a", "ticket", "tickets of all running members have expired")
+        await asyncio.to_thread(site.expect_all_expired, "a")
         for name, expired in (("a", "b, c"), ("b", "c"), ("c", "")):
             site.invite_again(name, site.token_file(name))
             await asyncio.to_thread(site.restart, name)
@@ -277,7 +286,7 @@ async def test_first_expired_node_loses_its_links_and_returns_when_all_have_expi
         await asyncio.to_thread(site.expect_issue, "c", "expired", "the ticket of this node has expired")
         await wait_until(lambda: site.links() == [2, 2, 2], pause=0.5)
         await call.expect_one_room()
-        await asyncio.to_thread(site.expect_issue, "c", "ticket", "tickets of all running members have expired")
+        await asyncio.to_thread(site.expect_all_expired, "c")
         for name in "cab":
             await asyncio.to_thread(site.renew, name)
         await asyncio.to_thread(site.expect_healthy)
@@ -308,7 +317,7 @@ def test_node_with_a_ticket_of_a_revoked_key_gets_no_link_until_it_is_invited_ag
 @pytest.mark.parametrize("site", TRANSPORTS, indirect=True)
 def test_new_node_joins_an_expired_cluster_only_after_its_renewal(site: Site) -> None:
     site.install(a=SHORT, b=SHORT)
-    site.expect_issue("a", "ticket", "tickets of all running members have expired")
+    site.expect_all_expired("a")
     site.token_file("c").write_text(palaver_in_process("cluster", "invite", site.authority))
     port = free_port()
     site.start("c", *((f"--set=cluster.port={port}", f"--join=127.0.0.1:{port}") if site.nodes["a"].gossip else ()))
