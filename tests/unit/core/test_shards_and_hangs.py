@@ -16,7 +16,12 @@ from .conftest import CLUSTER
 
 KEYS = frozenset(f"job {number}" for number in range(64))
 NOTHING = frozenset[str]()
-OPTIONS = {"cluster": CLUSTER, "join_timeout": None}
+SETTINGS = {"probe_timeout_min": 10.0, "probe_timeout_max": 10.0}
+"""Probe timeouts in seconds, with which only joins, tags and departures move keys.
+
+By default, a member whose native thread stalls for 0.3 s can be suspected, and the other member then takes its keys.
+"""
+OPTIONS = {"cluster": CLUSTER, "join_timeout": None, "settings": SETTINGS}
 
 pytestmark = pytest.mark.timeout(120)
 
