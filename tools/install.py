@@ -330,12 +330,9 @@ def show(steps: list[InstallationStep], work: list[Future[None]]) -> None:
 
 
 def check_cargo(kind: str) -> None:
-    """Raise Failed unless Rust is recent enough for this kind of core. An old cargo would only complain about the lock file."""
-    if ENGINE in BUILDS[kind].libraries:
-        about, what = tomllib.loads((ROOT / "rust/media/Cargo.toml").read_text()), "its media engine"
-    else:
-        about, what = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"], "its native core"
-    wanted = about["package"]["rust-version"]
+    """Raise Failed unless Rust is recent enough. An old cargo would only complain about the lock file."""
+    what = "its media engine" if ENGINE in BUILDS[kind].libraries else "its native core"
+    wanted = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["rust-version"]
     advice = f"palaver needs Rust {wanted} or newer to build {what} (https://rustup.rs)"
     try:
         said = subprocess.run(["cargo", "--version"], cwd=ROOT, capture_output=True, text=True, check=True).stdout

@@ -62,7 +62,7 @@ impl NodeId {
             return with(name);
         }
         let mut hex = [0; 32];
-        for (pair, byte) in hex.chunks_exact_mut(2).zip(self.0) {
+        for (pair, byte) in hex.as_chunks_mut::<2>().0.iter_mut().zip(self.0) {
             pair[0] = HEX[usize::from(byte >> 4)];
             pair[1] = HEX[usize::from(byte & 15)];
         }
@@ -101,7 +101,7 @@ impl FromStr for NodeId {
         let mut id = [0; 16];
         if text.len() == 32 {
             let mut seen = 0;
-            for (byte, pair) in id.iter_mut().zip(text.chunks_exact(2)) {
+            for (byte, pair) in id.iter_mut().zip(text.as_chunks::<2>().0) {
                 let (high, low) = (UNHEX[usize::from(pair[0])], UNHEX[usize::from(pair[1])]);
                 seen |= high | low;
                 *byte = high << 4 | (low & 15);

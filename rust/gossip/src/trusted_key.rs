@@ -51,7 +51,7 @@ impl PrecomputedTableQuota {
     /// Count one more precomputed table. Return false if the limit is reached.
     fn try_reserve(&self) -> bool {
         let more = |count| (count < MAX_TABLES).then_some(count + 1);
-        self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more).is_ok()
+        self.0.try_update(Ordering::Relaxed, Ordering::Relaxed, more).is_ok()
     }
 }
 

@@ -185,7 +185,7 @@ impl Packet {
     pub(crate) fn restore_previous(&self) -> Vec<Self> {
         let Some(mut end) = self.primary_offset else { return Vec::new() };
         let count = self.payload.chunks(RED_BLOCK_HEADER).take_while(|header| header[0] & 0x80 != 0).count();
-        let headers = self.payload[..count * RED_BLOCK_HEADER].chunks_exact(RED_BLOCK_HEADER);
+        let headers = self.payload[..count * RED_BLOCK_HEADER].as_chunks::<RED_BLOCK_HEADER>().0.iter();
         let mut restored = Vec::new();
         for (header, distance) in headers.rev().take(MAX_RESTORED).zip(1..=self.seq) {
             let fields = u32::from_be_bytes([0, header[1], header[2], header[3]]);

@@ -106,7 +106,7 @@ pub(crate) fn parse(mut bytes: &[u8], mut handle: impl FnMut(RtcpFeedbackItem)) 
             (TRANSPORT_FEEDBACK, NACK) => {
                 let Some(ssrc) = u32_at(report, 8) else { continue };
                 let mut lost = Vec::new();
-                for pair in report[FEEDBACK_HEADER..].chunks_exact(4) {
+                for pair in report[FEEDBACK_HEADER..].as_chunks::<4>().0 {
                     let number = u16::from_be_bytes([pair[0], pair[1]]);
                     let mask = u16::from_be_bytes([pair[2], pair[3]]);
                     lost.push(number);
@@ -125,7 +125,7 @@ pub(crate) fn parse(mut bytes: &[u8], mut handle: impl FnMut(RtcpFeedbackItem)) 
                 }
             }
             (PAYLOAD_FEEDBACK, FULL_INTRA) => {
-                for entry in report.get(FEEDBACK_HEADER..).unwrap_or_default().chunks_exact(8) {
+                for entry in report.get(FEEDBACK_HEADER..).unwrap_or_default().as_chunks::<8>().0 {
                     u32_at(entry, 0).into_iter().for_each(|ssrc| handle(RtcpFeedbackItem::KeyframeRequest(ssrc)));
                 }
             }
@@ -143,7 +143,7 @@ pub(crate) fn parse(mut bytes: &[u8], mut handle: impl FnMut(RtcpFeedbackItem)) 
 
 /// Parse the report blocks that start at offset `at`.
 fn parse_report_blocks(report: &[u8], at: usize, count: u8, handle: &mut impl FnMut(RtcpFeedbackItem)) {
-    for block in report.get(at..).unwrap_or_default().chunks_exact(REPORT_BLOCK).take(usize::from(count)) {
+    for block in report.get(at..).unwrap_or_default().as_chunks::<REPORT_BLOCK>().0.iter().take(usize::from(count)) {
         if let (Some(ssrc), Some(highest)) = (u32_at(block, 0), u32_at(block, 8)) {
             let sent = u32_at(block, 16).filter(|&sent| sent != 0);
             let echo = sent.zip(u32_at(block, 20));
@@ -242,7 +242,7 @@ pub(crate) fn replace_loss(mut bytes: &mut [u8], mut loss_of: impl FnMut(u32) ->
         && let Some(report) = bytes.split_off_mut(..HEADER * (1 + usize::from(u16::from_be_bytes([high, low]))))
     {
         let blocks = report.get_mut(2 * HEADER..).filter(|_| kind == RECEIVER_REPORT).unwrap_or_default();
-        for block in blocks.chunks_exact_mut(REPORT_BLOCK) {
+        for block in blocks.as_chunks_mut::<REPORT_BLOCK>().0 {
             if let Some((share, total)) = u32_at(block, 0).and_then(&mut loss_of) {
                 block[4..8].copy_from_slice(&(total.min(MAX_TOTAL_LOST) as u32).to_be_bytes());
                 block[4] = (256.0 * share) as u8;
@@ -257,8 +257,8 @@ pub(crate) fn sender_report(ssrc: u32, time: u32, now: Instant, packets: u32, oc
     let words =
         [u32::from_be_bytes([0x80, SENDER_REPORT, 0, 6]), ssrc, (ntp >> 32) as u32, ntp as u32, time, packets, octets];
     let mut report = [0; 28];
-    for (bytes, word) in report.chunks_exact_mut(4).zip(words) {
-        bytes.copy_from_slice(&word.to_be_bytes());
+    for (bytes, word) in report.as_chunks_mut::<4>().0.iter_mut().zip(words) {
+        *bytes = word.to_be_bytes();
     }
     report
 }

@@ -740,7 +740,8 @@ impl Sfu {
                         peer.ingress.round_trip = stats.rtt.unwrap_or(peer.ingress.round_trip);
                     }
                     RtcEvent::PeerStats(stats) if peer.egress.is_open() => {
-                        let loss = Some(peer.ingress.take_loss()).filter(|_| !peer.is_silent(now));
+                        let interval_loss = peer.ingress.take_loss();
+                        let loss = (!peer.is_silent(now)).then_some(interval_loss);
                         let meter = &mut peer.egress.quality;
                         meter.record_round_trip(stats.rtt);
                         self.events.extend(meter.evaluate(loss).map(|quality| Event::Quality(id, quality)));

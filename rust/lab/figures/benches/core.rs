@@ -125,7 +125,7 @@ fn ingest(c: &mut Criterion) {
 fn datagram(c: &mut Criterion) {
     let rows = rows(MEMBERS);
     let (mut table, mut queue) = (table(&rows), buffer(MEMBERS));
-    let packets = scattered(&rows.chunks_exact(8).map(written).collect::<Vec<_>>());
+    let packets = scattered(&rows.as_chunks::<8>().0.iter().map(|chunk| written(chunk)).collect::<Vec<_>>());
     let (mut at, mut out) = (0, Vec::with_capacity(ROOM));
     let mut group = c.benchmark_group("datagram of 8");
     group.throughput(Throughput::Elements(1));

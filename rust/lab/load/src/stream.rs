@@ -32,6 +32,7 @@ impl Trust {
         if taken == 0 {
             return Err("no certificate to trust was found".into());
         }
+        #[expect(deprecated, reason = "a post-quantum key exchange would change the measured cost of a handshake")]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let name = name_of(&tls.name)?;
         let verified = tls.verified.as_ref().map(|der| (name.clone(), CertificateDer::from(der.clone())));

@@ -52,8 +52,8 @@ impl FaultBroadcast {
         if self.sender.is_some() && now <= self.at + SPREADS {
             let well: Vec<usize> =
                 (0..nodes).filter(|node| is_connected(world, *node) && may_send(world, *node)).collect();
-            for node in 0..nodes {
-                self.connected[node] &= well.contains(&node) && well.iter().all(|other| sees(world, *other, node));
+            for (node, connected) in self.connected[..nodes].iter_mut().enumerate() {
+                *connected &= well.contains(&node) && well.iter().all(|other| sees(world, *other, node));
             }
         }
     }

@@ -115,8 +115,8 @@ impl World {
     fn key(&self, index: usize, disk: u32) -> [u8; 32] {
         let mut rng = Rng::new(self.seed ^ (index as u64) << 20 ^ u64::from(disk) << 52 ^ 0x5EED);
         let mut key = [0; 32];
-        for word in key.chunks_exact_mut(8) {
-            word.copy_from_slice(&rng.bits().to_le_bytes());
+        for word in key.as_chunks_mut::<8>().0 {
+            *word = rng.bits().to_le_bytes();
         }
         key
     }
