@@ -25,7 +25,7 @@ INTERRUPTED: Final = 128 + signal.SIGINT
 """Exit status after Ctrl-C or SIGTERM."""
 STOP_SECONDS: Final = 30.0
 """Time that a program has to stop its servers and to write what it has measured."""
-TOOLS: Final = {"go": "Go 1.26 or newer", "node": "Node.js", "cc": "a C compiler"}
+TOOLS: Final = {"go": "Go 1.27 or newer", "node": "Node.js", "cc": "a C compiler"}
 """Names under which people find the tools that rivals need, by command."""
 INSTALL_SECONDS: Final = 600.0
 """Time that building or fetching one rival may take: a registry that does not answer must not hold up the others."""

@@ -1,6 +1,6 @@
 module pion-sfu
 
-go 1.24.0
+go 1.27
 
 require (
 	github.com/pion/interceptor v0.1.53

@@ -1,6 +1,6 @@
 module palaver/centrifugo
 
-go 1.26
+go 1.27
 
 require (
 	cloud.google.com/go v0.123.0 // indirect

@@ -1,6 +1,6 @@
 module palaver/clients
 
-go 1.26
+go 1.27
 
 require (
 	github.com/gorilla/websocket v1.5.4-0.20250319132907-e064f32e3674

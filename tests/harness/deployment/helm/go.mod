@@ -1,6 +1,6 @@
 module palaver/helm
 
-go 1.21
+go 1.27
 
 require github.com/Masterminds/sprig/v3 v3.3.0
 

@@ -1,6 +1,6 @@
 module palaver/livekit-listener
 
-go 1.26
+go 1.27
 
 require github.com/livekit/server-sdk-go/v2 v2.3.0
 
