@@ -14,7 +14,7 @@ from tempfile import TemporaryDirectory
 from typing import Final
 
 ROOT: Final = Path(__file__).resolve().parent.parent
-UV: Final = "uv>=0.13,<0.14"
+UV: Final = "uv>=0.14,<0.15"
 
 PYTHON_LOCKS: Final = {
     "tests/locks/tools.txt": ("pyproject.toml", "--extra=dev", "--extra=dist"),

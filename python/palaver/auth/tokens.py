@@ -584,7 +584,7 @@ class TokenVerifier:
             **({"aud": self._settings.audience} if self._settings.audience else {}),
             **top_level,
         }
-        return jwt.encode(payload, self._keys[claims.key_id].material, algorithm="HS256")
+        return jwt.encode(payload, jwt.Key.load(self._keys[claims.key_id].material, "HS256"))
 
     def add_claims(self, token: str, claims: Mapping[str, object]) -> str | None:
         """Return a token with claims added or replaced, or None unless a current secret of this node has signed the token."""

@@ -20,11 +20,11 @@ if TYPE_CHECKING:
 
 cluster = typer.Typer(
     name="cluster",
-    help="Manage cluster membership, or try out a cluster.\n\nExample: palaver cluster init",
+    description="Manage cluster membership, or try out a cluster.\n\nExample: palaver cluster init",
     no_args_is_help=True,
     context_settings={"help_option_names": ["-h", "--help"]},
 )
-keys = typer.Typer(name="keys", help="List, renew and revoke keys of the cluster.", no_args_is_help=True)
+keys = typer.Typer(name="keys", description="List, renew and revoke keys of the cluster.", no_args_is_help=True)
 cluster.add_typer(keys)
 
 AuthorityDir = Annotated[

@@ -8,7 +8,7 @@ import threading
 import time
 from typing import Any, Final
 
-from typer.models import TyperPath
+from typer import _adapters
 
 from palaver.cli.output import EXIT_FAILED, print_error
 from palaver.storage.disk_access import GIVE_UP_SECONDS, HANG_SECONDS, DiskAccess, DiskTimeoutError, running_accesses
@@ -20,13 +20,14 @@ CHECK_SECONDS: Final = HANG_SECONDS / 8
 
 def start_disk_watchdog() -> None:
     """Watch the disks until the process ends. Only for a process that runs nothing but a command."""
-    convert = TyperPath.convert
+    convert = _adapters.coerce_cli_path  # type: ignore[attr-defined]
 
-    def convert_watched(self: TyperPath, value: Any, *arguments: Any, **keywords: Any) -> Any:
+    def convert_watched(value: Any, *arguments: Any, **keywords: Any) -> Any:
         with DiskAccess(value):
-            return convert(self, value, *arguments, **keywords)
+            return convert(value, *arguments, **keywords)
 
-    TyperPath.convert = convert_watched  # type: ignore[method-assign]  # Typer looks at each path, and has no hook for this
+    # Typer looks at each path, and has no hook for this.
+    _adapters.coerce_cli_path = convert_watched  # type: ignore[attr-defined]
     threading.Thread(target=_watch, name="disk watchdog", daemon=True).start()
 
 

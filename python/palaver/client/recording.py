@@ -101,13 +101,13 @@ class Recording:
     def _add_stream(self, kind: Kind, codec: str, options: dict[str, str]) -> None:
         if kind == "video":
             self._video = self._container.add_stream(codec, rate=30, options=options)
-            self._video.pix_fmt = "yuv420p"
-            self._video.codec_context.time_base = MILLISECONDS
+            self._video.cctx.pix_fmt = "yuv420p"
+            self._video.cctx.time_base = MILLISECONDS
             # The size is known at the first frame. The container cannot write any stream before.
-            self._video.width = self._video.height = 0
+            self._video.cctx.width = self._video.cctx.height = 0
         else:
             self._audio = self._container.add_stream(codec, rate=AUDIO_RATE, options=options)
-            self._audio.layout = "stereo"
+            self._audio.cctx.layout = "stereo"
 
     def _encode(self, frame: Media) -> None:
         seconds = float((frame.pts or 0) * (frame.time_base or 0))
@@ -120,22 +120,22 @@ class Recording:
 
     def _write_video(self, frame: VideoFrame, seconds: float) -> None:
         stream = self._video
-        if not stream.width:
+        if not stream.cctx.width:
             self._begin_video(frame.width & ~1, frame.height & ~1)  # encoders for 4:2:0 require even sizes
-        scaled = frame.reformat(width=stream.width, height=stream.height, format="yuv420p")
+        scaled = frame.reformat(width=stream.cctx.width, height=stream.cctx.height, format="yuv420p")
         self._last_ms = max(round(seconds * 1000), self._last_ms + 1)
         scaled.pts, scaled.time_base = self._last_ms, MILLISECONDS
         self._container.mux(stream.encode(scaled))
 
     def _begin_video(self, width: int, height: int) -> None:
         """Set the video size, and write the audio that was buffered while the size was unknown."""
-        self._video.width, self._video.height = width, height
+        self._video.cctx.width, self._video.cctx.height = width, height
         early, self._early_audio = self._early_audio, []
         for frame, seconds in early:
             self._write_audio(frame, seconds)
 
     def _write_or_buffer_audio(self, frame: AudioFrame, seconds: float) -> None:
-        if self._video is None or self._video.width:
+        if self._video is None or self._video.cctx.width:
             self._write_audio(frame, seconds)
             return
         self._early_audio.append((frame, seconds))

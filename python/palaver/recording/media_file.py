@@ -63,7 +63,7 @@ class MediaFile:
             self._video = self._container.add_mux_stream(codec.lower(), rate=30, width=width, height=height)
         # This idle encoder writes the Opus header, without which browsers do not play the file.
         self._audio: Any = self._container.add_stream("libopus", rate=48_000)
-        self._audio.layout = "stereo"
+        self._audio.cctx.layout = "stereo"
 
     def write(self, packet: Packet[Any], is_video: bool) -> None:
         seconds = float((packet.pts or 0) * packet.time_base) - self.start

@@ -17,7 +17,8 @@ from av import VideoFrame
 
 from palaver.rtc.timeline import Media
 
-ENCODER_ATTRIBUTE: Final = "_RTCRtpSender__encoder"
+BITRATE_ATTRIBUTE: Final = "_RTCRtpSender__target_bitrate"
+"""Name of the private attribute in which an aiortc sender keeps its encoder's bitrate, which is None at first."""
 MIN_BITRATE: Final = 100_000
 """Lowest bitrate of a video, in bits per second. With aiortc's 250 or 500 kbit/s, a call does not fit into 400 kbit/s."""
 MIN_VIDEO_SHARE: Final = 0.7
@@ -72,6 +73,7 @@ class _BudgetedSource(MediaStreamTrack):
 
     def __init__(self, track: MediaStreamTrack, budget: SendBudget) -> None:
         super().__init__()
+        self.kind = track.kind
         self.track = track
         self._budget = budget
 
@@ -92,14 +94,15 @@ class AdaptiveSender(RTCRtpSender):
 
     def allow(self, bitrate: float, now: float) -> None:
         self.budget.allowed = max(bitrate, MIN_BITRATE)
-        if (encoder := getattr(self, ENCODER_ATTRIBUTE)) is not None:
-            encoder.target_bitrate = self.budget.choose_bitrate(encoder.target_bitrate, now)
+        current = getattr(self, BITRATE_ATTRIBUTE) or round(self.budget.allowed)
+        setattr(self, BITRATE_ATTRIBUTE, self.budget.choose_bitrate(current, now))
 
     async def _next_encoded_frame(
         self, codec: RTCRtpCodecParameters, track: MediaStreamTrack
     ) -> RTCEncodedFrame | None:
         if self._source is None or self._source.track is not track:
             self._source = _BudgetedSource(track, self.budget)
+        self._source.contentHint = track.contentHint
         frame = await super()._next_encoded_frame(codec, self._source)
         if frame is not None:
             self.budget.record_frame(sum(map(len, frame.payloads)), time.monotonic())

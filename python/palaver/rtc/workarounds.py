@@ -43,11 +43,11 @@ from palaver.rtc.audio_reorder_buffer import AudioReorderBuffer
 from palaver.rtc.bandwidth import BandwidthEstimator
 from palaver.rtc.encoded import NegotiableCodecs, NegotiableExtensions, PassthroughCodec, PassthroughDecoder, depayload
 from palaver.rtc.key_frame_gate import KeyFrameGate
-from palaver.rtc.rate_control import ENCODER_ATTRIBUTE, MIN_BITRATE, AdaptiveSender, share_estimate
+from palaver.rtc.rate_control import BITRATE_ATTRIBUTE, MIN_BITRATE, AdaptiveSender, share_estimate
 from palaver.rtc.video_reorder_buffer import NackScheduler, VideoReorderBuffer
 
-MIN_AIORTC_VERSION = "1.17.2"
-"""Minimum version of aiortc. With 1.17.0, peer connections remain in the state "connecting" without an error."""
+MIN_AIORTC_VERSION = "1.18.2"
+"""Minimum version of aiortc. The senders and receivers of earlier versions lack methods that this module replaces."""
 
 ESTIMATOR_ATTRIBUTE = "_RTCRtpReceiver__remote_bitrate_estimator"
 """Name of the private attribute in which an aiortc receiver keeps the bandwidth estimator for its REMB messages."""
@@ -82,9 +82,8 @@ class _PromptIceConnection(Connection):
                 parent_only(udp)
 
     def _check_periodic(self) -> bool:
-        is_running = super()._check_periodic()
-        if not (is_running and self._check_list):
-            return is_running  # `connect` would take an empty check list for a failure
+        if not super()._check_periodic():
+            return False
         unchecked = CandidatePair.State.WAITING, CandidatePair.State.FROZEN
         has_unchecked = any(pair.state in unchecked for pair in self._check_list)
         seconds = CHECK_INTERVAL_SECONDS if has_unchecked else CANDIDATE_POLL_SECONDS
@@ -154,6 +153,30 @@ def _create_jitter_buffer(**options: Any) -> VideoReorderBuffer | AudioReorderBu
     return VideoReorderBuffer() if options.get("is_video") else AudioReorderBuffer()
 
 
+_queue_frames: Any = getattr(rtcrtpreceiver.RTCRtpReceiver, "_handle_encoded_frames", None)
+
+
+async def _handle_encoded_frames(
+    receiver: rtcrtpreceiver.RTCRtpReceiver,
+    codec: RTCRtpCodecParameters,
+    media_ssrc: int,
+    encoded_frames: list[JitterFrame],
+    pli_flag: bool,
+) -> None:
+    """Request a key frame if the buffer or the decoder needs one, and pass all frames to the decoder.
+
+    aiortc's filter for key frames knows only VP8 and H.264, so it accepts every frame here, and KeyFrameGate does its work. The
+    request needs a call without frames, because aiortc drops the request once its filter has accepted a frame.
+    """
+    await _queue_frames(receiver, codec, media_ssrc, [], pli_flag)
+    if encoded_frames:
+        await _queue_frames(receiver, codec, media_ssrc, encoded_frames, False)
+
+
+async def _skip_feedback_timer(receiver: rtcrtpreceiver.RTCRtpReceiver) -> None:
+    """Replace aiortc's task that repeats requests. VideoReorderBuffer and NackScheduler repeat them as packets arrive."""
+
+
 @lru_cache(CACHED_LEVELS)
 def _audio_level(frame: AudioFrame) -> int:
     """Return the level of a 16-bit audio frame, from 0 to -127 dBov (RFC 6464 § 3).
@@ -196,14 +219,14 @@ def _require_name(name: str, existing: Container[str]) -> None:
         )
 
 
-def _replace(module: ModuleType, name: str, value: object) -> None:
-    _require_name(name, vars(module))
-    setattr(module, name, value)
+def _replace(owner: ModuleType | type, name: str, value: object) -> None:
+    _require_name(name, vars(owner))
+    setattr(owner, name, value)
 
 
 require_release(aiortc.__version__)
 _require_name(ESTIMATOR_ATTRIBUTE, rtcrtpreceiver.RTCRtpReceiver.__init__.__code__.co_names)
-_require_name(ENCODER_ATTRIBUTE, rtcrtpsender.RTCRtpSender.__init__.__code__.co_names)
+_require_name(BITRATE_ATTRIBUTE, rtcrtpsender.RTCRtpSender.__init__.__code__.co_names)
 _require_name("_next_encoded_frame", dir(rtcrtpsender.RTCRtpSender))
 for _method in ("register_receiver", "route_rtp", "route_rtcp"):
     _require_name(_method, dir(RtpRouter))
@@ -215,6 +238,9 @@ _replace(rtcrtpreceiver, "get_decoder", _create_decoder)
 _replace(rtcrtpreceiver, "depayload", depayload)
 _replace(rtcrtpreceiver, "JitterBuffer", _create_jitter_buffer)
 _replace(rtcrtpreceiver, "NackGenerator", NackScheduler)
+_replace(rtcrtpreceiver, "is_keyframe", lambda codec, data: True)
+_replace(rtcrtpreceiver.RTCRtpReceiver, "_handle_encoded_frames", _handle_encoded_frames)
+_replace(rtcrtpreceiver.RTCRtpReceiver, "_run_feedback", _skip_feedback_timer)
 _replace(rtcrtpsender, "RTP_HISTORY_SIZE", SENT_PACKETS)
 _replace(vpx, "MIN_BITRATE", MIN_BITRATE)
 _replace(h264, "MIN_BITRATE", MIN_BITRATE)

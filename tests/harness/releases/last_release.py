@@ -18,6 +18,7 @@ from __future__ import annotations
 import fcntl
 import json
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -37,6 +38,10 @@ TODAYS_PACKAGE = ROOT / "python/palaver"
 TODAYS_FOLDERS = {"package": ("python", "clients"), "clients": ("python",)}
 """Folders of the extracted tree that are links into this checkout, by pairing."""
 PLUGIN = Path(__file__).with_name("last_release_plugin.py")
+PATCHED_LIBRARIES = ("aioice", "aiortc", "av", "typer")
+"""Libraries whose private names a release uses, so that its package works only with the versions of its own installation."""
+IGNORED_WARNINGS = ("Passing a key that is not a jwt.Key", "AudioStream.", "VideoStream.")
+"""Beginnings of the warnings with which today's PyJWT and PyAV deprecate calls in the release's tests."""
 
 
 class Result(NamedTuple):
@@ -109,6 +114,7 @@ def _run_pytest(pairing: Pairing, scratch: Path, plan: Mapping[str, Any], argume
         package = earlier_python(LAST_RELEASE).parents[2] / "python/palaver"
         _link_package(scratch / "python/palaver", static=package / "http/static")
         (scratch / "pyproject.toml").symlink_to(ROOT / "pyproject.toml")  # a source tree reads its version there
+        _link_libraries(scratch)
         environment["PYTHONPATH"] = str(scratch / "python")
     outcomes = scratch / "outcomes.json"
     places = {"package": package, "todays_package": TODAYS_PACKAGE, "outcomes": outcomes}
@@ -118,6 +124,7 @@ def _run_pytest(pairing: Pairing, scratch: Path, plan: Mapping[str, Any], argume
         *(sys.executable, "-m", "pytest", "-p", PLUGIN.stem, "-p", "no:cacheprovider", "-p", "no:benchmark"),
         # Unlike PYTHONPATH, this setting does not reach the nodes.
         *("--override-ini", f"pythonpath='{package.parent}' tests . '{scratch}'"),
+        *(f"--pythonwarnings=ignore:{beginning}" for beginning in IGNORED_WARNINGS),
         *arguments,
     ]
     status, output = _run_to_end(command, release_tree(pairing), environment)
@@ -140,6 +147,14 @@ def _run_to_end(command: Sequence[str], folder: Path, environment: Mapping[str, 
             print(process.communicate()[0])
             raise
     return process.returncode, output
+
+
+def _link_libraries(folder: Path) -> None:
+    """Link the last release's versions of PATCHED_LIBRARIES into a folder, with their metadata and shared libraries."""
+    (installed,) = earlier_python(LAST_RELEASE).parents[1].glob("lib/python*/site-packages")
+    for entry in installed.iterdir():
+        if re.split("[-.]", entry.name)[0] in PATCHED_LIBRARIES:
+            (folder / entry.name).symlink_to(entry)
 
 
 def _link_package(folder: Path, static: Path) -> None:

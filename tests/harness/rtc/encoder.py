@@ -99,7 +99,7 @@ def publish(url: str, shown: dict[str, str], options: dict[str, str]) -> None:
         encoding = {"profile": shown["-profile:v"], **{name: shown[f"-{name}"] for name in ("preset", "tune", "g")}}
         encoding["sc_threshold"] = "0"  # the changing brightness of the picture must not cause further keyframes
         video: Any = output.add_stream(shown["-c:v"], rate=RATE, options=encoding)
-        video.width, video.height, video.pix_fmt = 320, 240, shown["-pix_fmt"]
+        video.cctx.width, video.cctx.height, video.cctx.pix_fmt = 320, 240, shown["-pix_fmt"]
         layout = {"2": "stereo"}[shown["-ac"]]
         audio: Any = output.add_stream(shown["-c:a"], rate=int(shown["-ar"]), layout=layout)
         started, size = time.monotonic(), 48000 // RATE

@@ -39,7 +39,7 @@ def content(path: Path) -> tuple[int, tuple[int, int], float]:
                 pictures += 1
             else:
                 samples += frame.samples
-        return pictures, (video.width, video.height), samples / RATE
+        return pictures, (video.cctx.width, video.cctx.height), samples / RATE
 
 
 @pytest.mark.parametrize("suffix", [".mp4", ".mkv", ".webm"])

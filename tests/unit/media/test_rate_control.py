@@ -5,28 +5,28 @@ from __future__ import annotations
 from types import SimpleNamespace
 
 import pytest
-from aiortc import rtcdtlstransport, rtcpeerconnection
-from aiortc.codecs import H264Encoder, Vp8Encoder
+from aiortc import RTCRtpCodecParameters, rtcdtlstransport, rtcpeerconnection
 from aiortc.rtp import RTCP_PSFB_APP, RtcpPsfbPacket, pack_remb_fci
 
-from palaver.rtc.rate_control import ENCODER_ATTRIBUTE, AdaptiveSender, SendBudget, share_estimate
+from palaver.rtc.patterns import TestPicture
+from palaver.rtc.rate_control import AdaptiveSender, SendBudget, share_estimate
 
 
 def sender_of(kind: str, kbit: int = 0) -> AdaptiveSender:
     """Return a sender that uses this bitrate at the time 0."""
-    sender = rtcpeerconnection.RTCRtpSender(kind, SimpleNamespace(state="new"))
+    sender = rtcpeerconnection.RTCRtpSender(kind, SimpleNamespace(state="new", _max_rtp_length=1200))
     sender.budget.record_frame(125 * kbit, 0)
     return sender
 
 
-@pytest.mark.parametrize("codec", [Vp8Encoder, H264Encoder])
-async def test_encoder_follows_a_remb_down_and_up(codec: type) -> None:
-    router, sender, encoder = rtcdtlstransport.RtpRouter(), sender_of("video"), codec()
-    setattr(sender, ENCODER_ATTRIBUTE, encoder)
+@pytest.mark.parametrize("codec", ["video/VP8", "video/H264"])
+async def test_encoder_follows_a_remb_down_and_up(codec: str) -> None:
+    router, sender, picture = rtcdtlstransport.RtpRouter(), sender_of("video"), TestPicture()
     router.register_sender(sender, 1)
     for bitrate in 150_000, 1_200_000:
         router.route_rtcp(RtcpPsfbPacket(RTCP_PSFB_APP, 2, 0, pack_remb_fci(bitrate, [1])))
-        assert encoder.target_bitrate == bitrate
+        await sender._next_encoded_frame(RTCRtpCodecParameters(codec, 90_000), picture)
+        assert sender._RTCRtpSender__encoder.codec.bit_rate == bitrate
 
 
 @pytest.mark.parametrize(

@@ -9,9 +9,10 @@ from types import SimpleNamespace
 
 import av
 import pytest
-from aiortc import RTCRtpCodecParameters, rtcpeerconnection, rtcrtpreceiver
+from aiortc import RTCRtpCodecParameters, RTCRtpReceiver, rtcpeerconnection, rtcrtpreceiver
+from aiortc.jitterbuffer import JitterFrame
 from aiortc.rtcrtpparameters import RTCRtpSendParameters
-from aiortc.rtp import RTCP_RTPFB_NACK, RtcpRtpfbPacket, RtpPacket, is_rtcp
+from aiortc.rtp import RTCP_PSFB_PLI, RTCP_RTPFB_NACK, RtcpPacket, RtcpRtpfbPacket, RtpPacket, is_rtcp
 
 from harness.suite.waiting import TIMEOUT_SECONDS
 from palaver.rtc import SenderTrack
@@ -145,7 +146,7 @@ async def test_sender_repeats_the_first_packet_of_a_large_key_frame() -> None:
             if sent[-1].marker:
                 is_complete.set()
 
-    transport = SimpleNamespace(state="connected", _send_rtp=send)
+    transport = SimpleNamespace(state="connected", _send_rtp=send, _max_rtp_length=1200)
     transport._register_rtp_sender = transport._unregister_rtp_sender = lambda *_: None
     track, key_frame = SenderTrack("video"), av.Packet(bytes(500_000))
     key_frame.pts, key_frame.time_base = 0, Fraction(1, 90_000)
@@ -156,3 +157,19 @@ async def test_sender_repeats_the_first_packet_of_a_large_key_frame() -> None:
     await sender._handle_rtcp_packet(RtcpRtpfbPacket(RTCP_RTPFB_NACK, 1, sender._ssrc, [sent[0].sequence_number]))
     await sender.stop()
     assert sent[-1].sequence_number == sent[0].sequence_number
+
+
+@pytest.mark.parametrize("has_loss", [False, True])
+async def test_receiver_requests_a_key_frame_only_after_a_loss_and_withholds_no_frame(has_loss: bool) -> None:
+    sent = []
+
+    async def send(data: bytes) -> None:
+        sent.extend(RtcpPacket.parse(data))
+
+    receiver = RTCRtpReceiver("video", SimpleNamespace(state="connected", _send_rtp=send))
+    receiver._set_rtcp_ssrc(1)
+    receiver._RTCRtpReceiver__decoder_thread = object()  # without a thread, the frames stay in its queue
+    frames = [JitterFrame(b"no key frame", timestamp) for timestamp in (0, 3000)]
+    await receiver._handle_encoded_frames(RTCRtpCodecParameters("video/AV1", 90_000), 2, frames, has_loss)
+    assert [frame for _, frame in receiver._RTCRtpReceiver__decoder_queue.queue] == frames
+    assert [packet.media_ssrc for packet in sent if getattr(packet, "fmt", None) == RTCP_PSFB_PLI] == [2] * has_loss

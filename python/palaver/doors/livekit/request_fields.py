@@ -27,7 +27,7 @@ REQUEST_FIELDS: Final = {
         refused="room_preset",
         without_effect="node_id tags min_playout_delay max_playout_delay sync_streams replay_enabled",
     ),
-    "RoomAgentDispatch": Fields("agent_name metadata restart_policy", refused="deployment attributes"),
+    "RoomAgentDispatch": Fields("agent_name metadata restart_policy", refused="deployment attributes thread_id"),
     "ListRoomsRequest": Fields("names"),
     "DeleteRoomRequest": Fields("room"),
     "UpdateRoomMetadataRequest": Fields("room metadata"),
@@ -45,7 +45,9 @@ REQUEST_FIELDS: Final = {
     "ParticipantTracks": Fields("participant_sid track_sids"),
     "PerformRpcRequest": Fields("room destination_identity method payload response_timeout_ms"),
     # AgentDispatchService
-    "CreateAgentDispatchRequest": Fields("agent_name room metadata restart_policy", refused="deployment attributes"),
+    "CreateAgentDispatchRequest": Fields(
+        "agent_name room metadata restart_policy", refused="deployment attributes thread_id"
+    ),
     "ListAgentDispatchRequest": Fields("dispatch_id room"),
     "DeleteAgentDispatchRequest": Fields("dispatch_id room"),
     # Egress; egress_request.py refuses the values that a node cannot honour

@@ -71,7 +71,7 @@ class Canvas:
     def to_frame(self) -> VideoFrame:
         frame = VideoFrame(self._box.width, self._box.height, "yuv420p")
         for plane, pixels in zip(frame.planes, self._planes, strict=True):
-            plane.update(pixels)  # type: ignore[arg-type]  # PyAV takes any buffer
+            plane.update(pixels)
         return frame
 
     def _copy(self, frame: VideoFrame, box: Box) -> None:

@@ -267,14 +267,14 @@ def _add_video(output: Any, options: Mp4Options, threads: int) -> Any:
     else:
         settings["crf"] = "23"
     stream = output.add_stream("libx264", rate=options.fps, options=settings)
-    stream.width, stream.height, stream.pix_fmt = options.width, options.height, "yuv420p"
-    stream.codec_context.thread_count = threads
+    stream.cctx.width, stream.cctx.height, stream.cctx.pix_fmt = options.width, options.height, "yuv420p"
+    stream.cctx.thread_count = threads
     return stream
 
 
 def _add_audio(output: Any, options: Mp4Options) -> Any:
     stream = output.add_stream(AUDIO_ENCODERS[output.format.name], rate=options.sample_rate)
-    stream.layout, stream.bit_rate = "stereo", options.audio_kbps * 1000
+    stream.cctx.layout, stream.cctx.bit_rate = "stereo", options.audio_kbps * 1000
     return stream
 
 
