@@ -101,11 +101,10 @@ def _copy_third_party_crates(source: Path, destination: Path) -> None:
     """
     if not source.exists():
         return
-    workspace = shutil.ignore_patterns("*palaver*", "lib_native*")
+    workspace = shutil.ignore_patterns("palaver-*")
     with (source / ".cargo-lock").open() as lock:
         fcntl.flock(lock, fcntl.LOCK_SH)  # waits for a running build
-        for name in ("deps", "build", ".fingerprint"):
-            shutil.copytree(source / name, destination / name, ignore=workspace, dirs_exist_ok=True)
+        shutil.copytree(source / "build", destination / "build", ignore=workspace, dirs_exist_ok=True)
 
 
 def extract(tree: str, folder: Path) -> None:
