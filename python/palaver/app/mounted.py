@@ -14,7 +14,7 @@ from palaver.app.application import App, check_flag
 from palaver.app.embedded import run_embedded
 from palaver.app.login import FIRST_COOKIE_WINS
 from palaver.app.running_node import RunningNode
-from palaver.app.server_hooks import call_after_startup, stop_at_shutdown
+from palaver.app.server_hooks import call_after_startup, limit_hypercorn_shutdown, stop_at_shutdown
 from palaver.settings.embedded import EmbeddedSettings, GivenSettings
 from palaver.tasks import cancel_and_wait
 
@@ -45,7 +45,7 @@ class AsgiApp:
         self._app, self._settings = app, EmbeddedSettings(settings, is_mounted=True)
         self._require_ports = require_ports
         self._node: RunningNode | None = None
-        self._has_lifespan = self._is_beside = False
+        self._has_lifespan = self._is_beside = self._has_had_websocket = False
         self._task: asyncio.Task[None] | None = None
         """Task that runs the node if no lifespan has started it."""
         self._start_ended = asyncio.Event()
@@ -99,6 +99,9 @@ class AsgiApp:
             return await self._serve_lifespan(None, receive, send)
         if self._node is None and not self._has_lifespan:
             await self._start_on_request()
+        if scope["type"] == "websocket" and not self._has_had_websocket:
+            self._has_had_websocket = True
+            limit_hypercorn_shutdown()  # Hypercorn creates its servers after the lifespan has started
         return await serve(self.node.gateway, {**scope, "path": _full_path(scope)}, receive, send)
 
     @asynccontextmanager
@@ -110,7 +113,7 @@ class AsgiApp:
                 yield
         finally:
             self._node = self._settings.worker = None
-            self._is_beside = False
+            self._is_beside = self._has_had_websocket = False
 
     @asynccontextmanager
     async def _run_other(self, other: Application, scope: Scope, *, may_run_twice: bool) -> AsyncIterator[None]:

@@ -1,6 +1,7 @@
-"""Hooks into the startup and shutdown of web servers, for a mounted node that gets no lifespan events.
+"""Hooks into the startup and shutdown of web servers, for a mounted node that would miss lifespan events.
 
-Daphne sends no such events, and the middleware of Django Channels raises an exception instead of passing them on.
+Daphne sends no such events, and the middleware of Django Channels raises an exception instead of passing them on. Hypercorn
+sends the shutdown event only after all WebSockets have closed.
 """
 
 from __future__ import annotations
@@ -8,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import sys
 from collections.abc import Awaitable, Callable, Iterator
+from types import FrameType
 from typing import Any
 
 from palaver.app.embedded import server_frames
@@ -42,13 +44,35 @@ def stop_at_shutdown(stopping: asyncio.Event) -> bool:
     return True
 
 
+def limit_hypercorn_shutdown() -> None:
+    """Make a Hypercorn on this event loop end its connections after its `graceful_timeout`, as it does on Python 3.11.
+
+    Hypercorn starts that timeout after `Server.wait_closed`, which from Python 3.12 on waits until all clients have disconnected.
+    """
+
+    async def skip_wait() -> None:
+        pass
+
+    for frame in _suspended_frames("hypercorn.asyncio.run"):
+        for server in frame.f_locals.get("servers", ()):
+            if isinstance(server, asyncio.Server):  # the servers of uvloop do not wait
+                server.wait_closed = skip_wait  # type: ignore[method-assign]
+
+
 def _uvicorn_servers() -> Iterator[Any]:
     """Yield the servers of uvicorn that run on this event loop. Under gunicorn, the server is not on the call stack."""
+    for frame in _suspended_frames("uvicorn.server"):
+        if hasattr(server := frame.f_locals.get("self"), "lifespan"):
+            yield server
+
+
+def _suspended_frames(module: str) -> Iterator[FrameType]:
+    """Yield the frames of a module's coroutines in all tasks of this event loop."""
     for task in asyncio.all_tasks():
         coroutine: object = task.get_coro()
         while (frame := getattr(coroutine, "cr_frame", None)) is not None:
-            if frame.f_globals.get("__name__") == "uvicorn.server" and hasattr(frame.f_locals.get("self"), "lifespan"):
-                yield frame.f_locals["self"]
+            if frame.f_globals.get("__name__") == module:
+                yield frame
             coroutine = getattr(coroutine, "cr_await", None)
 
 
