@@ -10,9 +10,11 @@ import contextlib
 import json
 import os
 import shlex
+import shutil
 import signal
 import subprocess
 import sys
+import tempfile
 import time
 from collections.abc import AsyncIterator
 from datetime import UTC, datetime, timedelta
@@ -58,6 +60,19 @@ def write_certificate(folder: Path) -> dict[str, str]:
     return {"cert_file": str(folder / "certificate.pem"), "key_file": str(folder / "key.pem")}
 
 
+def trusting_command(folder: Path) -> list[str]:
+    """Return the prefix of a command in which PyAV trusts the authorities in SSL_CERT_FILE.
+
+    FFmpeg's WHIP muxer has no option for authorities, and PyAV's GnuTLS reads one file in /etc, so the command gets its own /etc.
+    """
+    layer = Path(tempfile.mkdtemp(prefix="etc-", dir=folder))
+    (layer / "pki/tls").mkdir(parents=True)
+    shutil.copy(os.environ["SSL_CERT_FILE"], layer / "pki/tls/cert.pem")
+    script = 'mount -t overlay -o "lowerdir=$0:/etc" overlay /etc && exec "$@"'
+    as_root = ["--map-root-user"] if os.geteuid() else []
+    return ["unshare", *as_root, "--mount", "sh", "-c", script, str(layer)]
+
+
 @contextlib.asynccontextmanager
 async def encoder(
     url: str, token: str, folder: Path, *, keyframe_interval: int = 0
@@ -73,6 +88,8 @@ async def encoder(
     if keyframe_interval:
         options["-g"] = str(keyframe_interval)
     command = [sys.executable, "-m", "harness.rtc.encoder", url, token, str(folder), json.dumps(options)]
+    if url.startswith("https:"):
+        command = [*trusting_command(folder), *command]
     environment = os.environ | {"PYTHONPATH": str(Path(__file__).parents[2])}
     with subprocess.Popen(command, env=environment) as process:
         try:

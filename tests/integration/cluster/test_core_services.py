@@ -156,7 +156,7 @@ class PageService:
         await wait_until(is_confirmed, lambda: f"workers have not served these texts: {dict(unconfirmed)}")
 
     def query(self, statement: str) -> list[tuple[str, bytes]]:
-        with closing(sqlite3.connect(self._database, TIMEOUT_SECONDS, isolation_level=None)) as database:
+        with closing(sqlite3.connect(self._database, timeout=TIMEOUT_SECONDS, isolation_level=None)) as database:
             return database.execute(statement).fetchall()
 
     async def check_written_paths(self, workers: set[int]) -> None:

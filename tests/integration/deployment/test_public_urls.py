@@ -101,6 +101,7 @@ class Site(NamedTuple):
 async def prefixed_site(folder: Path, layout: str, lines: str = FORWARD_HOST, **gateway: str) -> AsyncIterator[Site]:
     """Run a node behind nginx, which forwards "all" requests or only the "websocket" below the prefix /meet."""
     authority, certificate, port = trustme.CA(), folder / "localhost.pem", free_port()
+    authority.cert_pem.write_to_path(folder / "authority.pem")
     authority.issue_cert("localhost").private_key_and_cert_chain_pem.write_to_path(certificate)
     tls = ssl.create_default_context(cadata=authority.cert_pem.bytes().decode())
     gateway["url"], doors = f"wss://localhost:{port}/meet/v1", {"livekit": True, "whip": True}
@@ -170,10 +171,13 @@ async def test_doctor_names_the_setting_for_a_proxy_with_only_the_websocket_belo
 @pytest.mark.slow
 @needs_nginx
 @pytest.mark.parametrize("layout", ["all", "websocket"])
-async def test_whip_clients_end_their_sessions_in_both_layouts(tmp_path: Path, layout: str) -> None:
+async def test_whip_clients_end_their_sessions_in_both_layouts(
+    tmp_path: Path, layout: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     log = tmp_path / "access.log"
     async with prefixed_site(tmp_path, layout, f"{FORWARD_HOST} access_log {log};", url_prefix_for=layout) as site:
         rooms = site.node.node.plane.sessions.rooms
+        monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "authority.pem"))
         async with encoder(f"{site.base}whip/room", site.node.token("ffmpeg", "room"), tmp_path):
             await wait_until(lambda: "room" in rooms and rooms["room"].participants, "FFmpeg publishes")
         statuses = await wait_until(lambda: re.findall(r'"DELETE [^"]*" (\d+)', log.read_text()), "FFmpeg's DELETE")

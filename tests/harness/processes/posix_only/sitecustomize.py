@@ -20,3 +20,5 @@ for module, names in LINUX_NAMES.items():
         vars(module).pop(name, None)
         if name in getattr(module, "__all__", ()):
             module.__all__.remove(name)
+if hasattr(os, "process_cpu_count"):
+    os.process_cpu_count = os.cpu_count  # as Python defines it without sched_getaffinity
