@@ -15,6 +15,7 @@ from typing import Annotated, Final
 
 import typer
 
+from palaver.cli.invalid_values import CommandGroup
 from palaver.cli.options import Verbosity
 from palaver.cli.output import EXIT_FAILED, EXIT_USAGE, print_error
 from palaver.cli.version import version as print_version
@@ -54,6 +55,7 @@ COMMANDS: Final = (
 def build_app() -> typer.Typer:
     app = typer.Typer(
         name="palaver",
+        cls=CommandGroup,
         no_args_is_help=True,
         add_completion=True,
         # Plain help and tracebacks, because importing rich takes longer than everything else.

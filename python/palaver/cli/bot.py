@@ -139,7 +139,7 @@ def _describe_event(event: str, details: Mapping[str, Any]) -> str:
         case "peerJoined":
             return f"{details['identity']} joined"
         case "peerLeft":
-            return f"{details['peer']} left ({details.get('reason', 'left')})"
+            return f"{details.get('identity') or details['peer']} left ({details.get('reason', 'left')})"
         case "connection":
             return f"connection with {details['peer']}: {details['state']}"
         case "reconnecting":

@@ -107,7 +107,7 @@ def record(
     if certificate is not None and for_node:
         trust = partial(node_tls_contexts, certificate)
     elif certificate is not None:
-        trust = pinned_tls_context(certificate.read_text())
+        trust = _pinned_file(certificate)
     folder = to or Path(time.strftime("%Y-%m-%d-%H%M%S-") + room.replace("/", "_"))
     secret = token or development_token(room, f"recorder-{secrets.token_hex(4)}", state_dir, hidden=True, recorder=True)
 
@@ -148,6 +148,14 @@ def node_tls_contexts(file: Path, url: str) -> list[ssl.SSLContext]:
         by_authority.load_verify_locations(cadata=read_pem(str(file)).decode("ascii", "ignore"))
         contexts.append(pinned_tls_context(read_certificate(str(file))))
     return contexts
+
+
+def _pinned_file(certificate: Path) -> ssl.SSLContext:
+    """Return a TLS context that accepts only the certificates in a file. Raise SettingsError if the file has none."""
+    try:
+        return pinned_tls_context(certificate.read_text())
+    except (ssl.SSLError, TypeError, ValueError) as error:  # TypeError: text that is not ASCII
+        raise SettingsError(f"--certificate: {certificate} is not a PEM certificate") from error
 
 
 class RecordingProgressPrinter:

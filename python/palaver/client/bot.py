@@ -291,7 +291,7 @@ def file_tracks(path: Path) -> list[MediaStreamTrack]:
     try:
         player = MediaPlayer(str(path))
     except (OSError, ValueError) as error:
-        raise UnplayableMedia(f"{path} cannot be played: {error}") from error
+        raise UnplayableMedia(f"{path} cannot be played: {getattr(error, 'strerror', None) or error}") from error
     tracks = [track for track in (player.video, player.audio) if track is not None]
     if not tracks:
         raise UnplayableMedia(f"{path} has neither video nor audio")

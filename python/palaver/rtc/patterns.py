@@ -97,6 +97,7 @@ class TestPicture(_RealTimeTrack):
         position = self.frames * 4 % (2 * travel)
         _fill(luma, stride, min(position, 2 * travel - position), height * 2 // 3, side, side, 16)
         dot = max(1, width // 80)
+        _fill(luma, stride, dot, height // 3 - dot, 21 * dot, 7 * dot, 16)  # the bars behind the digits are bright
         for place, digit in enumerate(f"{self.frames % 100_000:05}"):
             for i, on in enumerate(_FONT[digit]):
                 x, y = (place * 4 + i % 3 + 2) * dot, height // 3 + i // 3 * dot
@@ -143,5 +144,5 @@ def _bars(frame: VideoFrame, plane: int) -> bytes:
 
 def _fill(luma: bytearray, stride: int, x: int, y: int, width: int, height: int, value: int) -> None:
     row = bytes([value]) * width
-    for line in range(y, y + height):
+    for line in range(max(y, 0), min(y + height, len(luma) // stride)):
         luma[line * stride + x : line * stride + x + width] = row

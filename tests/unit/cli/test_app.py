@@ -178,3 +178,27 @@ def test_dedicated_cli_flags_take_precedence_over_the_generic_set_option() -> No
     ]
     with pytest.raises(typer.BadParameter):
         overrides(["gateway.port"])
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [
+        ("dev --port abc", "'--port': 'abc' is not an integer."),
+        ("cluster try --nodes x", "'--nodes': 'x' is not an integer."),
+        ("record --room a --seconds 10s", "'--seconds': '10s' is not a number."),
+        ("bot --room a --count 0", "'--count': 0 is below the minimum of 1."),
+        ("token --room a --identity b --role boss", "'--role': 'boss' is not one of 'owner',"),
+    ],
+)
+def test_error_for_an_invalid_option_names_the_value(arguments: str, message: str) -> None:
+    shown = CliRunner().invoke(cli.build_app(), arguments.split(), prog_name="palaver")
+    assert shown.exit_code == 2
+    assert message in shown.output
+
+
+@pytest.mark.parametrize("content", [b"text", "Zürich".encode(), b"\xff\xd8"])
+def test_record_names_a_certificate_file_that_is_not_pem(content: bytes, tmp_path: Path) -> None:
+    (file := tmp_path / "picture.jpg").write_bytes(content)
+    arguments = ["record", "--room", "a", "--url", "wss://127.0.0.1:1/v1", "--token", "t", "--certificate", str(file)]
+    shown = CliRunner().invoke(cli.build_app(), arguments, prog_name="palaver")
+    assert str(shown.exception) == f"--certificate: {file} is not a PEM certificate"
