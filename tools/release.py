@@ -61,13 +61,19 @@ def begin(version: str, previous_date: str, root: Path = ROOT) -> None:
     changelog.write_text(HEADING.sub(rf"## {version} {UNRELEASED}\n\n\g<0>", dated, count=1))
 
 
-def store_release() -> None:
-    """Add the public names of this release to the list in tests/compat, and store a state directory beside the earlier ones."""
+def store_release(version: str) -> None:
+    """Add the public names, state directories, saved room and voters' formats of this release to those in tests/compat."""
     folder = ROOT / "tests/compat"
     number = 1 + max(int(state.name.removeprefix("state-")) for state in folder.glob("state-*"))
     environ = os.environ | {"PYTHONPATH": str(ROOT / "tests")}
     for arguments in ([folder / "surface.py"], [folder / "write_state.py", folder / f"state-{number}"]):
         subprocess.run([sys.executable, *arguments], env=environ, stdout=subprocess.DEVNULL, check=True)
+    fixtures = {
+        "write_saved_room.py": f"saved-rooms/{version.removesuffix('.0')}.hex",
+        "write_voter_formats.py": f"voter-formats/{version}.json",
+    }
+    for program, name in fixtures.items():
+        (folder / name).write_bytes(subprocess.check_output([sys.executable, folder / program], env=environ))
 
 
 def main() -> None:
@@ -77,7 +83,7 @@ def main() -> None:
         if version in HEADING.findall((ROOT / CHANGELOG).read_text()):
             sys.exit(f"palaver: {CHANGELOG} already has {version}")
         date = subprocess.check_output(["git", "log", "-1", "--format=%cs"], cwd=ROOT, text=True).strip()
-        store_release()
+        store_release(versions()[CHANGELOG])
         begin(version, date)
     said = versions()
     if len(set(said.values())) > 1:

@@ -9,7 +9,7 @@ from harness.releases.earlier_release import ROOT
 
 HEADER = """
 from harness.releases.earlier_release import file_of
-from harness.wheels import build_wheel  # as in release 0.7
+from harness.releases.wheels import build_wheel
 from palaver.client import connect
 from palaver.rooms.room import Room
 

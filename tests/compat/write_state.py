@@ -12,6 +12,7 @@ import json
 import shutil
 import sys
 import time
+from contextlib import chdir
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
@@ -145,7 +146,7 @@ def files(folder: Path) -> dict[str, Any]:
             f"[cluster]\nenabled = true\nhost = '127.0.0.2'\nport = 0\ninvitation = '{invitation}'\n"
             f"[turn]\nenabled = true\nport = 0\n[http]\nadmin_token = '{ADMIN_TOKEN}'\n"
         )
-        with serving_process(Path(place), settings):
+        with chdir(place), serving_process(Path(place), settings):  # the node stores its working directory
             poll_until(lambda: (state / "turn.state").exists() and (state / "cluster/addresses").exists())
             connection_info = (state / "running.json").read_bytes()
         _left(state, folder)

@@ -15,13 +15,12 @@ PRODUCT_FOLDERS = ("tests/integration/", "tests/browser/")
 """Folders whose tests run the product."""
 EXAMPLE_FOLDERS = ("tests/unit/", "tests/compat/")
 """Folders whose files count only if they run programs of the manual."""
-# The subpackages in the patterns of this file are optional, because the harness of release 0.7 has none.
-RUNS_EXAMPLES = re.compile(r'harness\.(programs\.)?manual|"examples/')
+RUNS_EXAMPLES = re.compile(r'harness\.programs\.manual|"examples/')
 PUBLIC_EQUIVALENTS = {"mint", "TestPicture", "TestTone", "Authority", "read_invitation"}
 """Names that tests import from internal modules, although a public package has the same function."""
 NAMED_TUPLE_METHODS = ("_replace", "_asdict")
 REPOSITORY_TOOLS = re.compile(
-    r"(benches|tools|harness\.(\w+\.)?(earlier_release|first_run|last_release|nodes|program_import|wheels))\b"
+    r"(benches|tools|harness\.\w+\.(earlier_release|first_run|last_release|nodes|program_import|wheels))\b"
 )
 """Modules that build or measure a source tree, or assemble simulated nodes from internal classes."""
 

@@ -40,8 +40,6 @@ TODAYS_FOLDERS = {"package": ("python", "clients"), "clients": ("python",)}
 PLUGIN = Path(__file__).with_name("last_release_plugin.py")
 PATCHED_LIBRARIES = ("aioice", "aiortc", "av", "typer")
 """Libraries whose private names a release uses, so that its package works only with the versions of its own installation."""
-IGNORED_WARNINGS = ("Passing a key that is not a jwt.Key", "AudioStream.", "VideoStream.")
-"""Beginnings of the warnings with which today's PyJWT and PyAV deprecate calls in the release's tests."""
 
 
 class Result(NamedTuple):
@@ -124,7 +122,6 @@ def _run_pytest(pairing: Pairing, scratch: Path, plan: Mapping[str, Any], argume
         *(sys.executable, "-m", "pytest", "-p", PLUGIN.stem, "-p", "no:cacheprovider", "-p", "no:benchmark"),
         # Unlike PYTHONPATH, this setting does not reach the nodes.
         *("--override-ini", f"pythonpath='{package.parent}' tests . '{scratch}'"),
-        *(f"--pythonwarnings=ignore:{beginning}" for beginning in IGNORED_WARNINGS),
         *arguments,
     ]
     status, output = _run_to_end(command, release_tree(pairing), environment)

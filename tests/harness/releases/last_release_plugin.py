@@ -27,16 +27,10 @@ import msgspec
 import pytest
 
 import palaver
+from harness.processes import node as harness_node
+from harness.processes.process import NodeProcess
+from harness.suite.skips import EXPECTED_SKIPS
 from palaver.settings import Settings
-
-try:
-    from harness.processes import node as harness_node
-    from harness.processes.process import NodeProcess
-    from harness.suite.skips import EXPECTED_SKIPS
-except ModuleNotFoundError:  # the harness of release 0.7 has no subpackages
-    from harness import node as harness_node
-    from harness.process import NodeProcess
-    from harness.skips import EXPECTED_SKIPS
 
 PLAN = json.loads(Path(__file__).with_name("plan.json").read_text())
 LOOKS_INSIDE = "the test looks inside the node, so it is no black-box test"
