@@ -17,7 +17,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
-from benches.targets import BENCHMARKS, ROOT
+from benches.targets import BENCHMARKS, ROOT, require_known
 from harness.networks.namespaces import machine_network
 from palaver.errors import PalaverError
 
@@ -48,6 +48,7 @@ def require_arrival(what: str, arrived: float, expected: float, *, is_strict: bo
 
 def run_target(target: str, options: Sequence[str]) -> int:
     """Run the benchmark of a target with further options, and return its exit code."""
+    require_known(target)
     benchmark = BENCHMARKS[target]
     command = [sys.executable, *benchmark.command.split(), *options]
     return run_with_limit(target, command, benchmark.minutes, benchmark.limit_minutes)

@@ -24,7 +24,9 @@ settings.register_profile(
     "random", deadline=None, print_blob=True, suppress_health_check=[HealthCheck.too_slow], derandomize=False
 )
 settings.register_profile("seeded", settings.get_profile("random"), derandomize=True, database=None)
-settings.register_profile("brief", settings.get_profile("seeded"), max_examples=40)  # `make test-release` uses "seeded"
+settings.register_profile(
+    "brief", settings.get_profile("seeded"), max_examples=40
+)  # `make soak-properties` uses "seeded"
 settings.load_profile("brief")
 
 # A shell without job control starts background processes with SIGINT ignored, and their children inherit this setting. Then

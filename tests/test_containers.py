@@ -1,6 +1,6 @@
 """The real container image, under Docker's own Compose and as the containers of the Helm chart.
 
-These tests exist only if PALAVER_WHEEL names a wheel, as in the step `containers` of `make release-check`. They need root, the
+These tests run only if PALAVER_WHEEL names a wheel, as in the step `containers` of `make release-check`. They need root, the
 network, micromamba, and the Debian packages that harness/deployment/container_images.py lists. CI only imitates containers, in
 tests/integration/deployment.
 """
@@ -35,10 +35,10 @@ from harness.suite.waiting import TIMEOUT_SECONDS, poll_until, wait_until
 from palaver.client import connect
 from palaver.rtc.patterns import TestPicture, TestTone
 
-__test__ = "PALAVER_WHEEL" in os.environ
 pytestmark = [
     needs_hosts(),
     pytest.mark.release,
+    pytest.mark.skipif("PALAVER_WHEEL" not in os.environ, reason="needs a wheel: make release-check ARGS=containers"),
     pytest.mark.default_timeouts,
     pytest.mark.timeout(2400),  # the first test includes the builds
 ]

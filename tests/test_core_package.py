@@ -1,7 +1,7 @@
 """The package palaver-core: what it contains, how it is installed, and its use beside palaver-rtc.
 
 `make dist` and `make release-check` name their wheel in PALAVER_CORE_WHEEL, and an interpreter in PALAVER_PYTHON. Otherwise the
-tests make a wheel from the library that `make tools` has compiled. The release tests compile the package as a user does.
+tests make a wheel from the library that `make tools` has compiled. The soak tests compile the package as a user does.
 """
 
 from __future__ import annotations
@@ -152,7 +152,7 @@ class MemberProcess:
 
 
 @pytest.mark.timeout(BUILD_SECONDS)
-@pytest.mark.parametrize("release", [None, pytest.param(RELEASE_0_7, marks=pytest.mark.release)])
+@pytest.mark.parametrize("release", [None, pytest.param(RELEASE_0_7, marks=pytest.mark.soak)])
 def test_a_wrong_clock_is_logged_and_its_member_returns_after_the_correction(
     python: Path, release: str | None, tmp_path: Path
 ) -> None:
@@ -218,6 +218,7 @@ def test_a_write_after_a_lone_restart_replaces_one_from_a_year_ahead(python: Pat
         poll_until(lambda: ada.evaluate("shared['key']") == ben.evaluate("shared['key']") == b"later")
 
 
+@pytest.mark.soak  # builds an older release
 @pytest.mark.timeout(BUILD_SECONDS)
 def test_a_holder_of_release_0_7_converges_despite_wrong_clocks_and_inherits_the_map(
     python: Path, tmp_path: Path
@@ -289,7 +290,7 @@ def build_options(tmp_path: Path) -> dict[str, object]:
     return {"seconds": BUILD_SECONDS, "CARGO_TARGET_DIR": os.environ.get("CARGO_TARGET_DIR", str(tmp_path / "target"))}
 
 
-@pytest.mark.release
+@pytest.mark.soak
 @pytest.mark.timeout(BUILD_SECONDS)
 def test_the_commands_of_the_readme_install_a_small_package_from_the_clone(tmp_path: Path, build_options) -> None:
     (commands,) = code_blocks("README.md", "sh", "Import the native core")
@@ -300,7 +301,7 @@ def test_the_commands_of_the_readme_install_a_small_package_from_the_clone(tmp_p
     assert 0 < sum(file.stat().st_size for file in files) < MAX_INSTALLED_BYTES
 
 
-@pytest.mark.release
+@pytest.mark.soak
 @pytest.mark.timeout(BUILD_SECONDS)
 @pytest.mark.parametrize("source", ["git", "sdist"])
 def test_pip_compiles_and_installs_the_package(source: str, tmp_path: Path, build_options) -> None:

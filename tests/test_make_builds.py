@@ -16,6 +16,7 @@ from pathlib import Path
 
 import pytest
 
+from benches.targets import BENCHMARKS
 from harness.programs.program_import import import_program
 
 pytestmark = pytest.mark.untimed
@@ -30,7 +31,8 @@ case "$*" in *--lib* | *--no-default-features*) echo "$3" > "$folder/lib_native.
 case "$*" in *--examples*) echo "$3" > "$folder/examples/lib_engine.so";; esac
 case "$*" in *palaver-callers*) touch "$folder/palaver-callers";; esac
 """
-BENCH_TARGETS = re.findall(r"^(bench[a-z-]*):", (ROOT / "Makefile").read_text(), re.MULTILINE)
+BENCH_TARGETS = ("bench", "bench-core", "bench-page", "bench-claims")
+"""One target of each rule for benchmarks."""
 
 
 class Clone:
@@ -88,6 +90,21 @@ def test_a_benchmark_in_a_new_clone_makes_one_release_build(clone: Clone, target
     assert clone.builds == ["release"]
     assert clone.libraries == {"core": "release", "media": "release"}
     assert (clone.root / "target/release/palaver-callers").exists()
+
+
+def test_an_unknown_benchmark_is_refused_before_a_build(clone: Clone) -> None:
+    with pytest.raises(subprocess.CalledProcessError) as failure:
+        clone.make("bench-cores")
+    assert "there is no benchmark bench-cores; `make bench-list`" in failure.value.output
+    assert not (clone.root / "cargo.log").exists()
+
+
+def test_help_and_the_list_of_benchmarks_need_no_build(clone: Clone) -> None:
+    listed = re.findall(r"^  ([a-z-]+) +\w", clone.make("help"), re.MULTILINE)
+    assert sorted(listed) == sorted(re.findall(r"^([a-z-]+):.*## ", (ROOT / "Makefile").read_text(), re.MULTILINE))
+    assert "check" in listed and len(listed) <= 25
+    assert set(re.findall(r"^  (\S+)", clone.make("bench-list"), re.MULTILINE)) == {*BENCHMARKS, "bench-page"}
+    assert not (clone.root / "cargo.log").exists()
 
 
 def test_tests_get_debug_libraries_and_all_other_targets_optimized_ones_in_any_order(clone: Clone) -> None:

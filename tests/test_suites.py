@@ -41,7 +41,7 @@ def run_pytest(project: Path, files: dict[str, str], *options: str) -> subproces
     for name, text in files.items():
         (project / name).parent.mkdir(parents=True, exist_ok=True)
         (project / name).write_text(f"import os, pytest\n{text}")
-    (project / "pytest.ini").write_text(f"[pytest]\npythonpath = {ROOT / 'tests'}\nmarkers = slow\n  newest\n  release")
+    (project / "pytest.ini").write_text(f"[pytest]\npythonpath = {ROOT / 'tests'}")
     plugins = (
         "--disable-plugin-autoload",
         "-p",
@@ -57,28 +57,34 @@ def run_pytest(project: Path, files: dict[str, str], *options: str) -> subproces
 
 
 @pytest.mark.parametrize(
-    ("suite", "names"),
+    ("options", "names"),
     [
-        ("quick", "aj"),
-        ("slow", "bce"),
-        ("newest", "d"),
-        ("alone", "f"),
-        ("release", "g"),
-        ("release-alone", "h"),
-        ("background", "i"),
+        ("--suite quick", "aj"),
+        ("--suite slow", "bcefil"),
+        ("--suite soak", "dgh"),
+        ("--suite release", "k"),
+        ("--suite slow --schedule alone", "fl"),
+        ("--suite slow --schedule background", "i"),
+        ("--suite slow --schedule parallel", "bce"),
+        ("--suite soak --slice newest", "d"),
+        ("--suite soak --slice simulations --schedule parallel", "g"),
+        ("--suite soak --slice simulations --schedule alone", ""),
+        ("--suite soak --slice builds --schedule alone", "h"),
     ],
 )
-def test_each_test_belongs_to_one_suite(suite: str, names: str, tmp_path: Path) -> None:
+def test_each_test_belongs_to_one_suite_schedule_and_slice(options: str, names: str, tmp_path: Path) -> None:
     files = {
         "tests/unit/test_one.py": "def test_a(): pass\n@pytest.mark.slow\ndef test_b(): pass",
-        "tests/unit/test_two.py": "@pytest.mark.release\ndef test_g(): pass",
-        "tests/test_b.py": "pytestmark = pytest.mark.shaped_link\ndef test_f(): pass\n@pytest.mark.release\ndef test_h(): pass",
+        "tests/unit/test_two.py": "@pytest.mark.soak\ndef test_g(): pass",
+        "tests/unit/test_three.py": "@pytest.mark.measured_gaps\ndef test_l(): pass",
+        "tests/test_image.py": "pytestmark = pytest.mark.soak\n@pytest.mark.release\ndef test_k(): pass",
+        "tests/test_b.py": "pytestmark = pytest.mark.shaped_link\ndef test_f(): pass\n@pytest.mark.soak\ndef test_h(): pass",
         "tests/test_agents.py": "def test_c(): pass\n@pytest.mark.newest\ndef test_d(): pass",
         "tests/test_site.py": "@pytest.mark.untimed\ndef test_i(): pass\n@pytest.mark.quick\ndef test_j(): pass",
         "tests/unity/test_other.py": "def test_e(): pass",
     }
-    output = run_pytest(tmp_path, files, "--suite", suite).stdout
-    assert sorted(re.findall(r"::test_(\w) PASSED", output)) == [*names]
+    done = run_pytest(tmp_path, files, *options.split())
+    assert (done.returncode, sorted(re.findall(r"::test_(\w) PASSED", done.stdout))) == (0, [*names])
 
 
 def test_launcher_refuses_a_short_link_timeout_to_a_test_that_does_not_run_alone(tmp_path: Path) -> None:

@@ -33,7 +33,7 @@ from palaver.rtc.patterns import TestPicture
 
 ROOT = Path(__file__).parent.parent
 needs_real_wheel = pytest.mark.skipif(
-    "PALAVER_PYTHON" not in os.environ, reason="the core of a source tree is without the engine"
+    "PALAVER_PYTHON" not in os.environ, reason="needs a wheel with the media engine: make release-check"
 )
 
 
@@ -113,6 +113,7 @@ def node(python: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nod
         yield node
 
 
+@pytest.mark.release
 @needs_real_wheel
 async def test_the_media_engine_of_the_wheel_forwards_video_without_aiortc(python: Path, node: NodeProcess) -> None:
     code = "import sys, palaver.media.native as native; print(native.Engine.__module__, 'aiortc' in sys.modules)"
@@ -128,6 +129,7 @@ async def test_the_media_engine_of_the_wheel_forwards_video_without_aiortc(pytho
         await Sink((await bob.subscribe(camera.id)).track).wait_for_frames()
 
 
+@pytest.mark.release
 @needs_real_wheel
 def test_the_installed_client_decodes_pictures_and_hears_a_tone(python: Path, node: NodeProcess) -> None:
     perceived = run_user_program(python, "call", node.url, node.token("carol"), node.token("dave"))
@@ -135,12 +137,14 @@ def test_the_installed_client_decodes_pictures_and_hears_a_tone(python: Path, no
     assert perceived["hertz"] == pytest.approx(wheel_user.TONE_HERTZ, abs=25)
 
 
+@pytest.mark.release
 @needs_real_wheel
 def test_the_installed_command_takes_its_token_from_the_environment(python: Path, node: NodeProcess) -> None:
     bot = ("bot", "--url", node.url, "--room", "bots", "--address", "127.0.0.1", "--duration", "1", "--json")
     assert "erin" in run_installed(python, "-m", "palaver", *bot, PALAVER_TOKEN=node.token("erin"))
 
 
+@pytest.mark.release
 @needs_real_wheel
 def test_every_module_can_be_imported_with_the_installed_dependencies(python: Path) -> None:
     files = [path.relative_to(ROOT / "python") for path in (ROOT / "python/palaver").rglob("[a-z]*.py")]

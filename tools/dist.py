@@ -135,7 +135,7 @@ def main() -> None:
     build(out, triples)
     run(BIN / "twine", "check", "--strict", *out.glob("palaver_*-*"))
     (wheel,), (core_wheel,) = (out.glob(f"{name}-*_{own}.whl") for name in PROJECTS)
-    run(BIN / "pytest", "tests/test_core_package.py", "-m", "not release", PALAVER_CORE_WHEEL=str(core_wheel))
+    run(BIN / "pytest", "tests/test_core_package.py", "-m", "not soak", PALAVER_CORE_WHEEL=str(core_wheel))
     test_wheel_install(wheel, out)
     list_crates(wheel, out)
     pack_client(out)

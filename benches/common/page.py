@@ -1,7 +1,7 @@
 """Reports of benchmarks: a table in the terminal, a section of the manual, and an exit status.
 
 The manual gets each figure with its baseline and their ratio, and the commit and machine of the measurement. Bars and goals
-guard against regressions, so they only appear in the terminal and, with `--check-bars`, in the exit status.
+guard against regressions, so they appear only with `--check-bars`, in the terminal and in the exit status.
 """
 
 from __future__ import annotations
@@ -158,8 +158,10 @@ def _without_empty_columns(head: Sequence[str], rows: Sequence[Sequence[str]]) -
     return table([head[column] for column in used], [[row[column] for column in used] for row in rows])
 
 
-def terminal_table(rows: Sequence[TableRow], head: Sequence[str] = HEAD) -> str:
-    """Return all rows with their bars, goals and verdicts."""
+def terminal_table(rows: Sequence[TableRow], head: Sequence[str] = HEAD, *, has_bars: bool = False) -> str:
+    """Return all rows. `has_bars` adds their bars, goals and verdicts."""
+    if not has_bars:
+        return _without_empty_columns(head, [row.cells for row in rows])
     return _without_empty_columns([*head, *Check._fields], [[*row.cells, *row.check] for row in rows])
 
 
@@ -223,7 +225,7 @@ def options(about: str, *, has_table: bool = True) -> argparse.ArgumentParser:
     parser.add_argument(
         "--check-bars",
         action="store_true",
-        help=f"exit with {BAR_MISSED} if a figure misses its limit against regressions",
+        help=f"show the limits against regressions, and exit with {BAR_MISSED} if a figure misses one",
     )
     parser.add_argument("--quick", action="store_true", help="check that everything runs, with almost no measurements")
     return parser
@@ -241,7 +243,7 @@ def print_results(
     rows: Sequence[TableRow], chosen: argparse.Namespace, head: Sequence[str] = HEAD, notes: str = ""
 ) -> int:
     """Print the results of a benchmark that has no table in the manual, and return the exit status."""
-    print(f"{terminal_table(rows, head)}\n\n{notes}".strip(), flush=True)
+    print(f"{terminal_table(rows, head, has_bars=chosen.check_bars)}\n\n{notes}".strip(), flush=True)
     if chosen.write:
         print(f"--write has changed nothing: {NO_TABLE}.", file=sys.stderr)
     return BAR_MISSED if chosen.check_bars and has_missed_bar(rows) else 0
@@ -252,7 +254,8 @@ def report(section: Section, chosen: argparse.Namespace, *, is_complete: bool = 
 
     The figures of a run with `--quick` mean little, so they are never written.
     """
-    print(f"{terminal_table(section.rows, section.head)}\n\n{section.notes}".strip(), flush=True)
+    text = terminal_table(section.rows, section.head, has_bars=chosen.check_bars)
+    print(f"{text}\n\n{section.notes}".strip(), flush=True)
     if chosen.write and is_complete and not chosen.quick:
         section.write()
         update_derived_pages()

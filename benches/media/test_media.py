@@ -6,7 +6,7 @@ import pytest
 
 from benches.common.page import ROOT
 from benches.media.compare_media import Bench, BenchSize, measure
-from harness.suite.suites import for_release
+from harness.suite.suites import for_soak
 
 pytestmark = pytest.mark.measured_gaps
 
@@ -25,7 +25,7 @@ SMALL = BenchSize(
 )
 
 
-@pytest.mark.parametrize("part", ["receivers", *for_release("audience", "cores", "meeting", "narrow")])
+@pytest.mark.parametrize("part", ["receivers", *for_soak("audience", "cores", "meeting", "narrow")])
 async def test_each_media_benchmark_part_reports_its_rows(part: str) -> None:
     bench = Bench(CALLERS, SMALL, rivals={})
     rows = await measure(bench, [part])

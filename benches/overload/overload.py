@@ -165,7 +165,8 @@ def main() -> int:
     if chosen.earlier:
         print(f"Release {installation.version}:\n")
     for case, rows in results.items():
-        print(terminal_table(rows, CASES[case].head), *([] if chosen.quick else describe_doubts(rows)), "", sep="\n")
+        text = terminal_table(rows, CASES[case].head, has_bars=chosen.check_bars)
+        print(text, *([] if chosen.quick else describe_doubts(rows)), "", sep="\n")
         succeeded = tuple(str(run) for run in runs if run.case == case and str(run) not in skipped)
         if chosen.write and succeeded == PUBLISHED_RUNS.get(case):
             write(case, rows)

@@ -52,7 +52,7 @@ def main() -> None:
         restart = restart_under_load(Path(folder), load, drain_seconds=drain_seconds, python=chosen.earlier)
         outcome = asyncio.run(restart)
     rows = rows_of(outcome)
-    print(terminal_table(rows))
+    print(terminal_table(rows, has_bars=True))
     for refusal in (*outcome.people.refused, *outcome.report["refusals"]):
         print(f"Refused: {refusal}")
     if has_missed_bar(rows):

@@ -6,7 +6,7 @@ import pytest
 from pytest_benchmark.fixture import BenchmarkFixture
 
 from benches.signaling.bench_room import BenchRoom
-from harness.suite.suites import for_release
+from harness.suite.suites import for_soak
 from palaver.protocol.events import PeerSuspended
 from palaver.rooms.room import Room as RoomState
 
@@ -29,7 +29,7 @@ def test_append_an_event_to_the_room_log(benchmark: BenchmarkFixture) -> None:
     assert room.log.seq > before
 
 
-@pytest.mark.parametrize("size", [10, 100, *for_release(1000)])
+@pytest.mark.parametrize("size", [10, 100, *for_soak(1000)])
 def test_broadcast_an_event_to_all_participants(benchmark: BenchmarkFixture, size: int) -> None:
     room = BenchRoom(size)
     told = state(room)
@@ -43,7 +43,7 @@ def test_broadcast_an_event_to_all_participants(benchmark: BenchmarkFixture, siz
     assert room.sinks[0].sent > before
 
 
-@pytest.mark.release
+@pytest.mark.soak
 def test_send_an_event_to_one_of_a_thousand_participants(benchmark: BenchmarkFixture) -> None:
     room = BenchRoom(1000)
     told, peer = state(room), room.peers[500]

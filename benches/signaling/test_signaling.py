@@ -13,7 +13,7 @@ import pytest
 from pytest_benchmark.fixture import BenchmarkFixture
 
 from benches.signaling.bench_room import CANDIDATE, SDP, BenchRoom, CountingConnection
-from harness.suite.suites import for_release
+from harness.suite.suites import for_soak
 
 
 @pytest.fixture(params=[False, True], ids=["json", "msgpack"])
@@ -96,7 +96,7 @@ def test_leave_a_room_of_10(benchmark: BenchmarkFixture) -> None:
     assert len(room.stage.plane.sessions.sessions) == 9
 
 
-@pytest.mark.parametrize("size", [10, 100, *for_release(1000)])
+@pytest.mark.parametrize("size", [10, 100, *for_soak(1000)])
 def test_broadcast_a_producer_pause_to_a_room(benchmark: BenchmarkFixture, size: int) -> None:
     """Measure one pauseProducer with the notifications to all others."""
     room = BenchRoom(size)

@@ -13,7 +13,7 @@ from harness.livekit.client import HERE
 from harness.livekit.scenarios import livekit_url
 from harness.networks.limited_udp_proxy import limited_udp_proxy
 from harness.programs.npm import installed
-from harness.suite.suites import for_release
+from harness.suite.suites import for_soak
 from harness.suite.waiting import TIMEOUT_SECONDS
 from palaver.rtc.patterns import TestTone
 
@@ -50,7 +50,7 @@ _MEASURE_PLAYBACK = """async () => {
 }"""
 
 
-@pytest.mark.parametrize("repair", ["RED", *for_release("NACK")])
+@pytest.mark.parametrize("repair", ["RED", *for_soak("NACK")])
 async def test_a_listener_without_red_decodes_every_frame_of_a_speaker_with_a_lossy_uplink(
     meeting: Meeting, repair: str
 ) -> None:
@@ -74,7 +74,7 @@ async def test_a_listener_without_red_decodes_every_frame_of_a_speaker_with_a_lo
             previous = time
 
 
-@pytest.mark.release
+@pytest.mark.soak
 @pytest.mark.parametrize("client", ["palaver", "livekit-client"])
 async def test_chromium_plays_retransmitted_audio_on_a_lossy_downlink(meeting: Meeting, client: str) -> None:
     node = await meeting.node(media={"engine": "native"}, doors={"livekit": True})

@@ -125,7 +125,7 @@ async def test_two_people_with_the_same_name_stay_in_the_call(meeting: Meeting, 
         assert read_token(await token.text(), keys)["sub"] == own
 
 
-@pytest.mark.release  # the next example is a call in React, and test_react.py has this component
+@pytest.mark.soak  # the next example is a call in React, and test_react.py has this component
 async def test_the_react_component_provides_a_complete_call(meeting: Meeting, calls: Calls) -> None:
     build(calls, *shown("In React", "jsx"))
     anna, ben = await join_as_two_people(meeting, f"{calls.url}/react/")
@@ -153,7 +153,7 @@ async def test_the_waiting_room_example_admits_a_guest(meeting: Meeting, calls: 
     await expect(host.get_by_text("is waiting")).to_have_count(0)
 
 
-@pytest.mark.release
+@pytest.mark.soak
 async def test_the_custom_layout_example_shows_names_and_mute_state(
     meeting: Meeting, calls: Calls, tmp_path: Path
 ) -> None:
@@ -191,7 +191,7 @@ createRoot(document.getElementById("root")).render(<Call />);
 """
 
 
-@pytest.mark.release  # test_react.py renews a token, too
+@pytest.mark.soak  # test_react.py renews a token, too
 async def test_a_renewed_token_keeps_the_session_of_the_react_call(meeting: Meeting, calls: Calls) -> None:
     build(calls, RENEWED)
     page = (await meeting.open(f"{calls.url}/react/")).page

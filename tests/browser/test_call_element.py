@@ -281,7 +281,7 @@ async def test_leaving_before_the_join_closes_a_device_that_was_toggled_on(meeti
     assert await track.evaluate("(track) => track.readyState") == "ended"
 
 
-@pytest.mark.release  # test_demo_page_errors.py has the same on the meeting page
+@pytest.mark.soak  # test_demo_page_errors.py has the same on the meeting page
 async def test_a_guest_who_arrives_before_the_room_opens_sees_the_opening_time_and_joins_automatically(
     meeting: Meeting,
 ) -> None:

@@ -167,7 +167,7 @@ async def test_generated_calls_join_negotiate_and_leave_as_pages_do(meeting: Mee
             assert mean(len(params["sdp"]) for params in ours) == pytest.approx(largest, rel=0.35), kind
 
 
-@pytest.mark.release
+@pytest.mark.soak
 @pytest.mark.timeout(240)
 @MODES
 async def test_generated_people_stay_in_a_call_with_the_traffic_of_pages(meeting: Meeting, mode: Mode) -> None:
@@ -192,7 +192,7 @@ async def test_generated_people_stay_in_a_call_with_the_traffic_of_pages(meeting
         assert ours["audioLevel"] >= theirs["audioLevel"]
 
 
-@pytest.mark.release
+@pytest.mark.soak
 @pytest.mark.timeout(120)
 async def test_generated_livekit_clients_stay_with_the_requests_of_the_javascript_sdk(meeting: Meeting) -> None:
     node, real = await meeting.node(doors={"livekit": True}, media={"engine": "native"}), Traffic()

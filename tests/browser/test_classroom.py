@@ -55,7 +55,7 @@ async def test_pupil_and_teacher_hear_and_see_each_other_and_only_the_teacher_se
         assert ada.problems == teacher.problems == []
 
 
-@pytest.mark.release
+@pytest.mark.soak
 @pytest.mark.parametrize("kind", ["gunicorn", "uvicorn-worker"])
 async def test_call_continues_after_a_reload_and_after_the_media_worker_is_killed(kind, meeting, tmp_path):
     async with classroom(kind, tmp_path, "--preload") as server:

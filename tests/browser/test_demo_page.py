@@ -12,7 +12,7 @@ from playwright.async_api import expect
 
 from harness.browsers.browser import Launch, Participant, headless_shell_path
 from harness.browsers.meeting_page import NODE_MODE_IN_CI, ROOM, SILENT, Meeting, join_url, wait_for_mutual_video
-from harness.suite.suites import for_release
+from harness.suite.suites import for_soak
 
 Pair = tuple[Meeting, Participant, Participant]
 """Anna and ben, who see each other."""
@@ -42,7 +42,7 @@ NO_EXTRAS = """{
 """All that a call can do without."""
 
 
-@pytest.mark.release
+@pytest.mark.soak
 async def test_three_participants_joining_in_turn_all_see_each_other(meeting: Meeting) -> None:
     people: list[Participant] = []
     for name in ("anna", "ben", "cleo"):
@@ -126,7 +126,7 @@ async def test_a_guest_whose_browser_rejects_optional_features_is_seen_and_heard
     assert anna.problems == []
 
 
-@pytest.mark.parametrize("claims", [{"role": "observer"}, *for_release({"canPublish": False})])
+@pytest.mark.parametrize("claims", [{"role": "observer"}, *for_soak({"canPublish": False})])
 async def test_a_view_only_participant_is_not_asked_for_a_camera(meeting: Meeting, claims: dict[str, Any]) -> None:
     anna = await meeting.join("anna", scripts=[NO_DEVICES], **claims)
     await expect(anna.page.locator("#notice")).to_contain_text("You are here to watch")

@@ -56,7 +56,7 @@ async def test_meeting_page_lets_an_early_participant_wait_until_the_room_opens(
     await anna.wait_until_connected(1)
 
 
-@pytest.mark.release
+@pytest.mark.soak
 async def test_meeting_page_and_call_element_tell_a_guest_to_wait_for_a_busy_server(meeting: Meeting) -> None:
     wire, text = WebSocketProxy(), "The server is busy. You will be let in automatically."
     wire.is_busy = True

@@ -181,7 +181,7 @@ async def test_page_and_element_send_nothing_before_a_click_if_the_room_starts_a
     await expect(anna.page.locator("#notice .notice:not(.short)")).to_have_count(0)
 
 
-@pytest.mark.release
+@pytest.mark.soak
 @MODES
 async def test_a_stopped_browser_sends_nothing_when_it_resumes_its_session(meeting: Meeting, mode: str) -> None:
     node = await meeting.node(rooms={"grace_ms": 120_000})

@@ -22,7 +22,7 @@ from harness.networks.host_network import HostNetwork, needs_hosts
 from harness.processes.node import RunningNode
 from harness.programs.manual import code_blocks
 from harness.rtc.whip import WHIP_ENABLED, endpoint_url
-from harness.suite.suites import for_release
+from harness.suite.suites import for_soak
 from harness.suite.waiting import TIMEOUT_SECONDS
 from palaver.protocol.methods.invitation import CreateInvitation
 from palaver.signaling.administration import OPERATOR
@@ -112,7 +112,7 @@ async def watch_twice(meeting: Meeting, command: list[str], folder: Path) -> Non
 
 
 @pytest.mark.parametrize(
-    "more_options", ["", *for_release("-g 9999 -sc_threshold 0")], ids=["as shown", "with a single key frame"]
+    "more_options", ["", *for_soak("-g 9999 -sc_threshold 0")], ids=["as shown", "with a single key frame"]
 )
 async def test_a_late_joining_browser_plays_audio_and_video_published_by_ffmpeg(
     ffmpeg: Path, folder: Path, isolated_meeting: Meeting, more_options: str

@@ -59,7 +59,7 @@ async def test_peers_that_cannot_reach_each_other_see_a_notice_and_the_node_name
     assert node.node.plane.peer_outcomes.counts == {("failed", "p2p"): 1, ("connected", "p2p"): 1}
 
 
-@pytest.mark.release
+@pytest.mark.soak
 async def test_guest_who_moves_into_a_blocked_network_sees_a_notice_until_media_return(meeting):
     node = await meeting.node(media={"engine": "native"})
     line = await meeting.enter_context(limited_udp_proxy(node.node.media.port))
@@ -74,7 +74,7 @@ async def test_guest_who_moves_into_a_blocked_network_sees_a_notice_until_media_
     assert not issues(node), "one participant raises no issue"
 
 
-@pytest.mark.release
+@pytest.mark.soak
 async def test_two_guests_at_a_closed_media_port_raise_the_issue(meeting):
     node = await meeting.node(media=UNBOUND)
     people = [await meeting.join(name, scripts=[SILENT]) for name in ("anna", "ben")]
@@ -84,7 +84,7 @@ async def test_two_guests_at_a_closed_media_port_raise_the_issue(meeting):
     assert "nothing from them has arrived at port" in issues(node)[0]
 
 
-@pytest.mark.release
+@pytest.mark.soak
 async def test_livekit_clients_that_give_up_raise_the_issue(browser):
     async def give_up(identity):
         async with javascript_client(browser, False) as client:

@@ -44,7 +44,7 @@ SEES = """async (other) => {
 }"""
 
 
-@pytest.mark.release
+@pytest.mark.soak
 async def test_ports_that_the_configuration_treats_as_blocked_by_browsers_match_those_of_firefox(
     browser: Firefox,
 ) -> None:
@@ -54,7 +54,7 @@ async def test_ports_that_the_configuration_treats_as_blocked_by_browsers_match_
     assert await browser.call(page, REFUSED, json.dumps(blocked), json.dumps([*urls.values()])) == [True, False]
 
 
-@pytest.mark.parametrize("engine", ["native", pytest.param("aiortc", marks=pytest.mark.release)])
+@pytest.mark.parametrize("engine", ["native", pytest.param("aiortc", marks=pytest.mark.soak)])
 async def test_two_people_with_firefox_see_each_other(browser: Firefox, engine: str) -> None:
     # It sends nothing from another address of the machine to 127.0.0.1, and a node with the native engine waits to be asked.
     async with running_node(demo=True, media={"engine": engine, "port": 0, "addresses": ()}) as node:
@@ -85,7 +85,7 @@ RESIZE = """async () => {
 }"""
 
 
-@pytest.mark.release
+@pytest.mark.soak
 async def test_the_first_click_starts_playback_if_autoplay_is_blocked(tmp_path: Path) -> None:
     blocked = {"media.autoplay.default": 1, "media.autoplay.blocking_policy": 0}
     media = {"engine": "native", "port": 0, "addresses": ()}

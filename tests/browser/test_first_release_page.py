@@ -41,7 +41,7 @@ async def comes_with_it(meeting: Meeting, identity: str, role: Role = "participa
     return await meeting.open(join_link(earlier, node.token(identity, role=role), ROOM, "p2p"), identity)
 
 
-@pytest.mark.release  # the next test also has a call on the oldest release's page
+@pytest.mark.soak  # the next test also has a call on the oldest release's page
 async def test_a_screen_share_replaces_the_camera_on_the_meeting_page_of_the_oldest_release(meeting: Meeting) -> None:
     ben = await comes_with_it(meeting, "ben")
     await ben.wait_until_connected(1)

@@ -15,7 +15,7 @@ from harness.releases.first_run import FreshClone
 from harness.suite.waiting import wait_until
 
 
-@pytest.mark.release
+@pytest.mark.soak
 async def test_a_browser_call_continues_when_the_node_switches_to_the_newly_built_native_media_engine(
     browser: Browser, tmp_path: Path
 ) -> None:

@@ -104,7 +104,7 @@ async def tunnelled(url: str, *command: str | Path, **environment: str) -> Async
         await program.communicate()
 
 
-@pytest.mark.release  # test_workers.py and test_gateway_tls_clients.py move sockets of Python and OpenSSL
+@pytest.mark.soak  # test_workers.py and test_gateway_tls_clients.py move sockets of Python and OpenSSL
 @needs_firefox
 @needs_go
 async def test_sockets_of_chromium_firefox_openssl_and_go_move_between_workers_and_outlast_a_renewed_certificate(

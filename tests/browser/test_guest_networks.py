@@ -78,7 +78,7 @@ async def check_call(public: PublicServer, case: Case, kind: str, anna: Guest, b
 @pytest.mark.parametrize(
     ("network", "kind"),
     [
-        pytest.param(network, kind, marks=() if (network, kind) in IN_CI else pytest.mark.release)
+        pytest.param(network, kind, marks=() if (network, kind) in IN_CI else pytest.mark.soak)
         for network in CASES
         for kind in KINDS
     ],
@@ -93,7 +93,7 @@ async def test_guests_with_chromium_hear_each_other(public: PublicServer, networ
 
 
 @needs_firefox
-@pytest.mark.release
+@pytest.mark.soak
 @pytest.mark.parametrize("kind", [SFU, PEER_TO_PEER])
 @pytest.mark.parametrize("network", ["only TLS on 443", "symmetric NAT"])
 async def test_guests_with_firefox_and_chromium_hear_each_other(public: PublicServer, network: str, kind: str) -> None:
@@ -105,7 +105,7 @@ async def test_guests_with_firefox_and_chromium_hear_each_other(public: PublicSe
         await check_call(public, case, kind, anna, ben)
 
 
-@pytest.mark.release
+@pytest.mark.soak
 async def test_a_kick_ends_relayed_peer_to_peer_media_even_if_no_page_hangs_up(public: PublicServer) -> None:
     async with (
         public.guests.with_chromium("Anna", networks.HOME) as anna,
@@ -123,7 +123,7 @@ async def test_a_kick_ends_relayed_peer_to_peer_media_even_if_no_page_hangs_up(p
 
 
 @needs_coturn
-@pytest.mark.release
+@pytest.mark.soak
 @pytest.mark.parametrize(
     ("network", "options"),
     [

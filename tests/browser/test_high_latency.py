@@ -31,7 +31,7 @@ async def test_chromium_connects_over_a_link_with_a_long_round_trip(tmp_path: Pa
 
 
 @needs_firefox
-@pytest.mark.release
+@pytest.mark.soak
 async def test_firefox_connects_over_a_link_with_a_long_round_trip(tmp_path: Path) -> None:
     with distant_browser(tmp_path) as distant:
         assert await distant.connect_firefox(ROUND_TRIP_MS) > 1, "the connection uses the delayed link"

@@ -45,7 +45,7 @@ async def invited(host: Participant, knocking: bool = False) -> str:
     return await field.input_value()
 
 
-@pytest.mark.release  # integration/auth/test_invitations.py has guests at two nodes, and the next test has phones
+@pytest.mark.soak  # integration/auth/test_invitations.py has guests at two nodes, and the next test has phones
 async def test_two_phones_with_one_invitation_link_join_as_separate_guests_at_two_nodes(
     meeting: Meeting, tmp_path: Path
 ) -> None:
@@ -145,7 +145,7 @@ async def test_a_hosts_link_leaves_the_address_bar_and_the_host_chooses_the_life
     assert links["without limit"][-len(code) :] not in str((await node.ask(path)).json)
 
 
-@pytest.mark.release
+@pytest.mark.soak
 async def test_promoted_guest_reloads_the_meeting_page_of_a_locked_room_and_can_still_speak(meeting: Meeting) -> None:
     node = await meeting.node()
     olga = await meeting.bot("olga", role="owner")
@@ -198,7 +198,7 @@ async def test_a_single_use_invitation_keeps_the_guests_identity_on_reload_and_i
     assert await app.evaluate("client.you.identity") == identity
 
 
-@pytest.mark.release
+@pytest.mark.soak
 async def test_a_waiting_client_joins_after_the_room_opens_and_a_moderator_admits_it(meeting: Meeting) -> None:
     node = await meeting.node()
     rooms = node.node.plane.administration.prepared

@@ -93,7 +93,7 @@ async def test_livekit_browsers_exchange_vp9_and_h264_and_a_client_without_vp9_g
         assert (await camera_of(ben, "anna", decoded=decoded + 5))["codec"] == "video/VP9"
 
 
-@pytest.mark.release  # test_livekit_encryption.py has the same with LiveKit's Python SDK
+@pytest.mark.soak  # test_livekit_encryption.py has the same with LiveKit's Python SDK
 async def test_end_to_end_encrypted_livekit_video_is_decoded_only_with_the_key(conference: Conference) -> None:
     anna = await conference.join("anna", key="a secret")
     ben = await conference.join("ben", key="a secret", codec="h264")

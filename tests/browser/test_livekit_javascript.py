@@ -13,7 +13,7 @@ from harness.livekit.client import javascript_client
 from harness.livekit.scenarios import BROWSER_FEATURES, FEATURES, join, survive_the_loss_of_a_node
 from harness.networks.limited_udp_proxy import limited_udp_proxy
 from harness.processes.node import running_node
-from harness.suite.suites import for_release
+from harness.suite.suites import for_soak
 
 SCENARIOS = FEATURES | BROWSER_FEATURES
 SENT_CODECS = """() => kept.flatMap((pc) => pc.getSenders())
@@ -43,14 +43,12 @@ REPEATED = (
     ("feature", "has_two_connections"),
     [
         *(
-            pytest.param(
-                name, False, id=f"{name}, one connection", marks=pytest.mark.release if name in REPEATED else ()
-            )
+            pytest.param(name, False, id=f"{name}, one connection", marks=pytest.mark.soak if name in REPEATED else ())
             for name in SCENARIOS
         ),
         *(
             pytest.param(
-                name, True, id=f"{name}, two connections", marks=() if name in NEGOTIATING else pytest.mark.release
+                name, True, id=f"{name}, two connections", marks=() if name in NEGOTIATING else pytest.mark.soak
             )
             for name in SCENARIOS
         ),
@@ -63,7 +61,7 @@ async def test_each_feature_scenario_works_with_the_livekit_javascript_sdk(
         await SCENARIOS[feature](node, lambda: javascript_client(browser, has_two_connections))
 
 
-@pytest.mark.parametrize("has_two_connections", [False, *for_release(True)], ids=["one connection", "two connections"])
+@pytest.mark.parametrize("has_two_connections", [False, *for_soak(True)], ids=["one connection", "two connections"])
 async def test_livekit_js_sdk_restores_lost_audio_from_redundant_copies(
     browser: Browser, has_two_connections: bool
 ) -> None:
@@ -82,7 +80,7 @@ async def test_livekit_js_sdk_restores_lost_audio_from_redundant_copies(
         await wait_for_restored_audio(mike.page, losses=12)
 
 
-@pytest.mark.release  # this SDK resumes above, and test_failure_table.py takes a LiveKit client's owner
+@pytest.mark.soak  # this SDK resumes above, and test_failure_table.py takes a LiveKit client's owner
 @pytest.mark.parametrize("has_two_connections", [False, True], ids=["one connection", "two connections"])
 async def test_a_call_with_the_livekit_js_sdk_continues_when_a_node_is_killed(
     browser: Browser, tmp_path: Path, has_two_connections: bool

@@ -16,7 +16,7 @@ from palaver.rtc.patterns import TestPicture, TestTone
 PEOPLE = 100
 
 
-@pytest.mark.release
+@pytest.mark.soak
 @pytest.mark.parametrize("has_two_connections", [False, True], ids=["one connection", "two connections"])
 async def test_livekit_client_plays_the_last_of_many_publishers_also_after_a_resume(
     browser: Browser, has_two_connections: bool

@@ -15,7 +15,7 @@ pytestmark = pytest.mark.measured_gaps
 ROOT = Path(__file__).parents[2]
 
 
-@pytest.mark.release
+@pytest.mark.soak
 @pytest.mark.skipif(chromium_path() is None, reason="Chromium is not installed")
 def test_ten_chromium_subscribers_decode_both_video_layers_of_one_publisher() -> None:
     """The benchmark prints its row only after each receiver has shown a frame of the requested layer five times."""

@@ -13,7 +13,7 @@ from harness.networks.host_network import needs_hosts
 pytestmark = [pytest.mark.timeout(180), needs_hosts(), pytest.mark.default_timeouts]
 
 
-@pytest.mark.parametrize("is_ben_muted", [False, pytest.param(True, marks=pytest.mark.release)])
+@pytest.mark.parametrize("is_ben_muted", [False, pytest.param(True, marks=pytest.mark.soak)])
 async def test_sound_returns_when_the_media_node_loses_its_public_network(tmp_path: Path, is_ben_muted: bool) -> None:
     async with call_on_hosts(tmp_path) as call:
         if is_ben_muted:  # so Ada only sends

@@ -16,7 +16,7 @@ from harness.programs.manual import code_blocks
 from harness.rtc.media import LOOPBACK, Reports
 from harness.rtc.mp4 import Mp4
 from harness.rtc.whip import WHIP_ENABLED, endpoint_url
-from harness.suite.suites import for_release
+from harness.suite.suites import for_soak
 from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import connect
 from palaver.protocol.methods.invitation import CreateInvitation
@@ -269,7 +269,7 @@ async def bytes_per_frame(client: BrowserClient, height: int) -> float:
         return float(await client.evaluate(BYTES_PER_FRAME.replace("HEIGHT", str(height))))
 
 
-@pytest.mark.parametrize("codec", ["VP9", *for_release("AV1")])
+@pytest.mark.parametrize("codec", ["VP9", *for_soak("AV1")])
 async def test_each_viewer_of_an_svc_video_receives_the_layers_that_it_needs(meeting: Meeting, codec: str) -> None:
     anna, ben = await two_connections(meeting, "native")
     carl = await meeting.client("carl")
@@ -296,7 +296,7 @@ async def test_each_viewer_of_an_svc_video_receives_the_layers_that_it_needs(mee
                 break
 
 
-@pytest.mark.release  # the tests around this one forward and record spatial layers
+@pytest.mark.soak  # the tests around this one forward and record spatial layers
 async def test_meeting_page_and_documented_player_show_av1_with_spatial_layers_at_full_size(meeting: Meeting) -> None:
     node = await meeting.node(media={"engine": "native"}, doors=WHIP_ENABLED)
     anna = await meeting.client("anna")
@@ -318,7 +318,7 @@ async def test_meeting_page_and_documented_player_show_av1_with_spatial_layers_a
         )
 
 
-@pytest.mark.parametrize("codec", [*for_release("VP9"), "AV1"])
+@pytest.mark.parametrize("codec", [*for_soak("VP9"), "AV1"])
 async def test_video_with_spatial_layers_is_recorded_at_full_size_and_mixed_into_a_composite(
     meeting: Meeting, tmp_path: Path, codec: str
 ) -> None:

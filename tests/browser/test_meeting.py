@@ -14,7 +14,7 @@ LIVENESS = {"gateway": {"ping_ms": 2000}, "rooms": {"grace_ms": 15_000}}
 """Who is away for 20 s has lost the seat: the node waits for 2.5 pings, and then for the grace period."""
 
 
-@pytest.mark.release  # combines test_demo_page_reconnects.py, test_moderation.py and test_screen_share.py
+@pytest.mark.soak  # combines test_demo_page_reconnects.py, test_moderation.py and test_screen_share.py
 @pytest.mark.default_timeouts(seconds=5)
 async def test_a_peer_to_peer_meeting_of_three_survives_a_network_outage_of_one_participant(meeting: Meeting) -> None:
     await meeting.node(**LIVENESS)

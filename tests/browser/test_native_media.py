@@ -30,7 +30,7 @@ WITHOUT_UDP = """const take = RTCPeerConnection.prototype.setRemoteDescription;
     };"""
 
 
-@pytest.mark.release  # test_one_port.py has a call over TCP
+@pytest.mark.soak  # test_one_port.py has a call over TCP
 async def test_a_call_works_over_tcp_when_udp_is_blocked(meeting: Meeting) -> None:
     await meeting.node(media={"engine": "native"})
     anna, _ = await meeting.two_participants(scripts=[WITHOUT_UDP])
@@ -117,7 +117,7 @@ async def test_the_received_layer_follows_the_tile_size_and_stays_decodable(meet
     assert (anna.problems, ben.problems) == ([], [])
 
 
-@pytest.mark.release
+@pytest.mark.soak
 async def test_video_keeps_playing_in_the_picture_in_picture_window(meeting: Meeting) -> None:
     await meeting.node(media={"engine": "native"})
     anna, _ = await meeting.two_participants(scripts=[SILENT])
@@ -159,7 +159,7 @@ async def test_low_bandwidth_selects_a_low_layer_until_the_bandwidth_recovers(me
     await gets(ben, "anna", 1280)
 
 
-@pytest.mark.release  # the next test needs the same redundancy
+@pytest.mark.soak  # the next test needs the same redundancy
 @MODES
 async def test_browser_audio_is_sent_with_red_redundancy(meeting: Meeting, mode: str) -> None:
     anna, ben = await meeting.two_participants(mode, scripts=[KEPT])
@@ -179,7 +179,7 @@ async def test_lost_audio_packets_are_recovered_at_5_percent_packet_loss(meeting
     await wait_for_restored_audio(ben.page, losses=12)
 
 
-@pytest.mark.release  # tests/unit/signaling/test_quality.py has the ratings
+@pytest.mark.soak  # tests/unit/signaling/test_quality.py has the ratings
 @pytest.mark.shaped_link
 async def test_a_guest_who_loses_half_of_the_packets_is_warned_and_named_afterwards(
     browser: Browser, meeting: Meeting

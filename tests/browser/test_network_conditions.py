@@ -28,7 +28,7 @@ pytestmark = [
 ]
 
 
-@pytest.mark.release
+@pytest.mark.soak
 async def test_a_call_adapts_to_changing_delay_loss_and_bandwidth(tmp_path: Path) -> None:
     async with shaped_call(tmp_path) as call:
         _, viewer = await call.begin()

@@ -23,7 +23,7 @@ from harness.services.pebble import FINALIZATION
 from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.rooms.quality_history import FIRST_INTERVAL_SECONDS
 
-pytestmark = [*needs_one_server(), needs_guests(), pytest.mark.shaped_link, pytest.mark.release]
+pytestmark = [*needs_one_server(), needs_guests(), pytest.mark.shaped_link, pytest.mark.soak]
 
 RECORDINGS = "/var/lib/palaver/recordings"
 GUEST_PASS = "(code) => `${code}~${sessionStorage.getItem(`palaver.guest.${code}`)}`"

@@ -16,7 +16,7 @@ from harness.browsers.meeting_page import ROOM, Meeting
 from harness.networks.ports import free_port
 from harness.processes.node import running_node
 from harness.services.proxies import ProxyAddresses, apache_site, nginx_site, proxy
-from harness.suite.suites import for_release
+from harness.suite.suites import for_soak
 from palaver.doctor import CheckTarget, RunningNode, gateway_url, meeting_page
 from palaver.node.report import node_report
 
@@ -33,7 +33,7 @@ SITES = {
 """Program, further lines of its configuration, and whether the node has gateway.url."""
 
 
-@pytest.mark.parametrize("site", [*[*SITES][:-1], *for_release("Apache with Host")])
+@pytest.mark.parametrize("site", [*[*SITES][:-1], *for_soak("Apache with Host")])
 async def test_page_joins_and_gets_only_addresses_of_the_proxy(
     meeting: Meeting, site: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -15,7 +15,7 @@ from harness.browsers.distant_browser import distant_browser
 from harness.browsers.meeting_page import Meeting
 from harness.networks import shaped_link
 from harness.networks.host_network import needs_hosts
-from harness.suite.suites import for_release
+from harness.suite.suites import for_soak
 
 FIRST_FILES: Final = {"/", "/icon.svg", "/starting.js", "/demo-bundle.js", "/demo-bundle.css", "/config.json"}
 """Paths of the HTML and of the files that it names, which a browser requests all at once."""
@@ -25,7 +25,7 @@ FIRST_FILES: Final = {"/", "/icon.svg", "/starting.js", "/demo-bundle.js", "/dem
 @needs_hosts()
 @pytest.mark.skipif(shaped_link.missing_requirement() is not None, reason="links cannot be shaped here")
 @pytest.mark.skipif(chromium_path() is None, reason="needs Chromium")
-@pytest.mark.parametrize("language", [*for_release("en"), "de"])
+@pytest.mark.parametrize("language", [*for_soak("en"), "de"])
 async def test_meeting_page_name_field_is_editable_before_all_scripts_have_loaded(
     language: str, tmp_path: Path
 ) -> None:
@@ -62,7 +62,7 @@ async def test_meeting_page_retries_an_asset_that_fails_to_load_once(meeting: Me
     await expect(page.locator("#join-view")).to_be_hidden()
 
 
-@pytest.mark.parametrize("lost", ["demo-bundle.js*", *for_release("*.js*")])
+@pytest.mark.parametrize("lost", ["demo-bundle.js*", *for_soak("*.js*")])
 async def test_meeting_page_shows_an_error_for_a_missing_script_and_keeps_the_invitation_on_reload(
     meeting: Meeting, lost: str
 ) -> None:

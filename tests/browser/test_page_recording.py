@@ -89,7 +89,7 @@ async def test_the_record_button_is_hidden_if_recording_is_unavailable(meeting: 
     await expect(olga.page.locator("#record")).to_be_hidden()
 
 
-@pytest.mark.release
+@pytest.mark.soak
 async def test_the_largest_simulcast_layer_is_recorded(meeting: Meeting, tmp_path: Path) -> None:
     node = await meeting.node(media={"engine": "native"})
     anna = await meeting.client("anna")

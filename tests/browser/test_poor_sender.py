@@ -23,7 +23,7 @@ _DELAYED_TRACKS = """(count) =>
     kept.flatMap((pc) => pc.getReceivers()).filter((receiver) => receiver.jitterBufferTarget).length === count"""
 
 
-@pytest.mark.release  # tests/unit/client/poor-sender.test.mjs has the rules
+@pytest.mark.soak  # tests/unit/client/poor-sender.test.mjs has the rules
 async def test_only_a_lossy_sender_is_rated_poor_and_delayed_until_the_loss_ends(tmp_path: Path) -> None:
     async with shaped_call(tmp_path) as call:
         await call.join(SHAPED_HOST, "ada")

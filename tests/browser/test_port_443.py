@@ -36,7 +36,7 @@ def network() -> Iterator[HostNetwork]:
         network.close()
 
 
-@pytest.mark.release
+@pytest.mark.soak
 async def test_a_call_needs_only_port_443_by_ice_tcp_or_turn_over_tls(network: HostNetwork, tmp_path: Path) -> None:
     media_address = network.add_secondary_address(NODE)
     # Chromium discards candidates with port 443 at a private address.

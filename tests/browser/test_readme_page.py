@@ -33,7 +33,7 @@ async def test_two_guests_see_each_other_on_the_html_example_of_the_readme(meeti
         await join_as_two_people(meeting, f"http://localhost:{port}/")
 
 
-@pytest.mark.release
+@pytest.mark.soak
 async def test_html_example_of_the_readme_names_the_remedy_for_a_local_file(meeting: Meeting, tmp_path: Path) -> None:
     with terminal(tmp_path / "state") as node_terminal:
         write_html_example(tmp_path / "index.html", node_terminal.start_dev_node(MAKE_RUN))
@@ -43,7 +43,7 @@ async def test_html_example_of_the_readme_names_the_remedy_for_a_local_file(meet
         await expect(guest.page.get_by_text("serve it from localhost")).to_be_visible()
 
 
-@pytest.mark.release
+@pytest.mark.soak
 async def test_meeting_page_and_console_show_that_the_call_survives_the_killed_node(
     meeting: Meeting, tmp_path: Path
 ) -> None:

@@ -198,7 +198,7 @@ IN_CI = {
         pytest.param(
             *case,
             id=f"{case[0].__name__}, {case[1]}, {'announced' if case[2] else 'learned from refusals'}",
-            marks=() if case in IN_CI else pytest.mark.release,
+            marks=() if case in IN_CI else pytest.mark.soak,
         )
         for client in (JavaScriptReceiver, PythonReceiver)
         for limit in ("consumers", "sdpBytes", "mediaTransports")
@@ -321,7 +321,7 @@ async def plays_everybody(page: Page, speakers: Speakers) -> None:
 
 
 @pytest.mark.measured_gaps
-@pytest.mark.release
+@pytest.mark.soak
 @pytest.mark.timeout(1200)
 async def test_every_client_hears_and_sees_a_meeting_of_100_with_default_settings(
     meeting: Meeting, tmp_path: Path

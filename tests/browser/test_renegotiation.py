@@ -148,12 +148,12 @@ async def start_in_firefox(meeting: Meeting, profile: Path) -> Call:
 
 
 @needs_firefox
-@pytest.mark.release
+@pytest.mark.soak
 async def test_firefox_plays_all_tracks_after_each_kind_of_renegotiation(meeting: Meeting, tmp_path: Path) -> None:
     await renegotiate_in_every_way(await start_in_firefox(meeting, tmp_path))
 
 
-@pytest.mark.release  # test_livekit_tracks.py shows that no packet precedes the SDP of its track
+@pytest.mark.soak  # test_livekit_tracks.py shows that no packet precedes the SDP of its track
 @needs_firefox
 async def test_early_packets_of_a_new_track_interrupt_no_other_track_of_livekit_client_in_firefox(
     meeting: Meeting, tmp_path: Path

@@ -102,7 +102,7 @@ async def test_a_call_survives_killed_nodes_and_only_their_own_clients_reconnect
             assert await anna.page.evaluate("durations") == [["connected"]], "one time, after the media are back"
 
 
-@pytest.mark.release
+@pytest.mark.soak
 @pytest.mark.parametrize("mode", ["node", "p2p"])
 async def test_meeting_page_shows_the_duration_of_a_move_that_interrupts_no_media(
     meeting: Meeting, tmp_path: Path, mode: str
@@ -122,7 +122,7 @@ async def test_meeting_page_shows_the_duration_of_a_move_that_interrupts_no_medi
         assert await ben.page.evaluate("durations") == [["connected"]]
 
 
-@pytest.mark.release
+@pytest.mark.soak
 async def test_meeting_page_reports_a_move_from_a_frozen_node_without_a_duration(
     meeting: Meeting, tmp_path: Path
 ) -> None:

@@ -79,7 +79,7 @@ async def test_the_first_tap_starts_playback_and_hides_the_autoplay_notice(meeti
     await anna.until(f"!{MESSAGE}")
 
 
-@pytest.mark.release
+@pytest.mark.soak
 async def test_the_first_tap_unmutes_the_tiles_of_the_call_element(meeting: Meeting) -> None:
     ben = await meeting.join("ben")
     await ben.wait_until_connected(1)

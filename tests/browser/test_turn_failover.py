@@ -35,7 +35,7 @@ def node_flags(host: int, call: str, tls: dict[str, str]) -> tuple[str, ...]:
     return "--port", "443", *(part for name, value in settings.items() for part in ("--set", f"{name}={value}"))
 
 
-@pytest.mark.release  # test_turn_cluster.py kills the node of a relayed call
+@pytest.mark.soak  # test_turn_cluster.py kills the node of a relayed call
 @pytest.mark.parametrize("call", ["node", "p2p"])
 async def test_a_relayed_call_continues_after_its_node_is_killed(tmp_path: Path, call: str) -> None:
     """The killed node has Ben's WebSocket and TURN allocations, and owns the room."""

@@ -18,7 +18,7 @@ from harness.deployment.one_server import needs_one_server
 from harness.deployment.public_server import PEER_TO_PEER, SFU, public_server
 from harness.networks.guest_networks import HOME, ONLY_TLS_443, SYMMETRIC_NAT
 
-pytestmark = [*needs_one_server(), needs_guests(), pytest.mark.release, pytest.mark.shaped_link]
+pytestmark = [*needs_one_server(), needs_guests(), pytest.mark.soak, pytest.mark.shaped_link]
 
 CALL_SECONDS = 60 * float(os.environ.get("TEST_CALL_MINUTES", "15"))
 """Duration of the calls. Permissions of TURN expire after 5 minutes, and allocations and channels after 10 (RFC 8656)."""

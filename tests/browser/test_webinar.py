@@ -35,7 +35,7 @@ async def write(person: Participant, text: str) -> None:
     await person.page.locator("#line").press("Enter")
 
 
-@pytest.mark.release  # the next test has a smaller webinar, and test_rooms_span_nodes.py kills an owner
+@pytest.mark.soak  # the next test has a smaller webinar, and test_rooms_span_nodes.py kills an owner
 async def test_moderator_runs_a_webinar_with_200_viewers_while_the_room_owner_is_killed(
     meeting: Meeting, tmp_path: Path
 ) -> None:
@@ -99,7 +99,7 @@ async def test_moderator_runs_a_webinar_with_200_viewers_while_the_room_owner_is
         await asyncio.gather(*(viewer.leave() for viewer in viewers))
 
 
-@pytest.mark.release
+@pytest.mark.soak
 @pytest.mark.parametrize(("mode", "engine"), [("node", "native"), ("node", "aiortc"), ("p2p", "native")])
 async def test_viewer_from_the_waiting_room_is_heard_on_each_turn_in_every_kind_of_call(
     meeting: Meeting, mode: str, engine: str
@@ -125,7 +125,7 @@ async def test_viewer_from_the_waiting_room_is_heard_on_each_turn_in_every_kind_
         await expect(vera.page.locator("#microphone")).to_have_attribute("data-on", "false")
 
 
-@pytest.mark.release
+@pytest.mark.soak
 async def test_unlisted_viewer_of_a_peer_to_peer_call_connects_to_a_later_speaker(meeting: Meeting) -> None:
     await meeting.node(rooms={"listed_peers": 1, "call": "p2p"})
     first = await meeting.bot("first")

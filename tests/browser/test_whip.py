@@ -117,7 +117,7 @@ async def test_third_party_whip_whep_library_publishes_plays_and_restarts_ice(me
     assert {status for _, status in statuses} <= {200, 201, 204}
 
 
-@pytest.mark.release
+@pytest.mark.soak
 async def test_meeting_page_and_eyevinn_whep_player_play_video_from_the_eyevinn_whip_client(
     meeting: Meeting, bundle: str
 ) -> None:

@@ -10,7 +10,7 @@ from playwright.async_api import expect
 
 from harness.browsers.browser import KEPT
 from harness.browsers.meeting_page import ROOM, Meeting
-from harness.suite.suites import for_release
+from harness.suite.suites import for_soak
 from harness.suite.waiting import TIMEOUT_SECONDS
 from palaver.client.peer_call import PeerCall
 from palaver.rtc.patterns import TestPicture, TestTone
@@ -57,7 +57,7 @@ async def test_meeting_page_plays_audio_and_video_of_the_python_client(meeting: 
     await anna.wait_for_audio("bot")
 
 
-@pytest.mark.parametrize("place", ["the meeting page", *for_release("<palaver-call>")])
+@pytest.mark.parametrize("place", ["the meeting page", *for_soak("<palaver-call>")])
 async def test_meeting_page_plays_two_microphones_of_a_python_client_and_shows_a_tile_per_camera(
     meeting: Meeting, place: str
 ) -> None:

@@ -1,6 +1,6 @@
 """The examples, clients, deployment commands and black-box tests of the last release, run unchanged against this checkout.
 
-CI runs a sample of each kind, and the release suite runs all of them. last_release_exceptions.toml lists the tests that fail.
+CI runs a sample of each kind, and the soak suite runs all of them. last_release_exceptions.toml lists the tests that fail.
 """
 
 from __future__ import annotations
@@ -98,7 +98,7 @@ SAMPLES: dict[str, tuple[Pairing, list[str]]] = {
 }
 """Pairing and patterns of the tests that CI runs, by kind. The patterns cover much public behaviour in little processor time."""
 PRODUCTION_GUIDE = "tests/browser/test_production_page.py::*"
-PARALLEL_TESTS = "not (release or newest or default_timeouts or shaped_link or measured_gaps)"
+PARALLEL_TESTS = "not (release or soak or newest or default_timeouts or shaped_link or measured_gaps)"
 CLIENT_FOLDERS = ("tests/browser", *(f"tests/integration/{name}" for name in ("admin", "agents", "client")))
 """Folders whose tests use a client library in the way of a user's program."""
 
@@ -128,7 +128,7 @@ def test_sample_of_the_last_release_passes(kind: str, pytestconfig: pytest.Confi
 
 @pytest.mark.default_timeouts
 def test_production_guide_of_the_last_release_leads_to_a_working_cluster(pytestconfig: pytest.Config) -> None:
-    assert_pass(pytestconfig, "package", [PRODUCTION_GUIDE], "not release")
+    assert_pass(pytestconfig, "package", [PRODUCTION_GUIDE], "not (release or soak)")
 
 
 @pytest.mark.parametrize("pairing", ["package", "clients"])
@@ -143,13 +143,13 @@ def test_each_exception_names_a_test_that_still_fails(pairing: Pairing) -> None:
         pytest.skip(f"the last release has skipped {result.tests('skipped')}")
 
 
-@pytest.mark.release
+@pytest.mark.soak
 @pytest.mark.default_timeouts
 @pytest.mark.timeout(3600)
 @pytest.mark.parametrize(("pairing", "folder"), all_folders())
 def test_all_black_box_tests_of_the_last_release_pass(
     pairing: Pairing, folder: str, pytestconfig: pytest.Config
 ) -> None:
-    # Release tests repeat a behaviour, except that only they run some of the deployment commands.
-    markers = "not newest" if folder.endswith("/deployment") else "not (newest or release)"
+    # Soak tests repeat a behaviour, except that only they run some of the deployment commands. Release 0.8 marks them `release`.
+    markers = "not newest" if folder.endswith("/deployment") else "not (newest or release or soak)"
     assert_pass(pytestconfig, pairing, [f"{folder}/*"], markers)

@@ -31,7 +31,7 @@ from harness.processes.cluster import ClusterNode, process_cluster
 from harness.processes.node import running_node
 from harness.processes.process import serving_process
 from harness.processes.settings import node_settings
-from harness.suite.suites import for_release
+from harness.suite.suites import for_soak
 from harness.suite.waiting import TIMEOUT_SECONDS, poll_until, wait_until
 from palaver.certificates.manager import CertificateManager
 from palaver.certificates.schedule import OrderHistory
@@ -157,7 +157,7 @@ async def test_two_of_three_voters_continue_their_log_and_grant_leases(written: 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    "written", [FORMATS[0], *for_release(*FORMATS[1:-1]), FORMATS[-1]], ids=lambda each: each.name, indirect=True
+    "written", [FORMATS[0], *for_soak(*FORMATS[1:-1]), FORMATS[-1]], ids=lambda each: each.name, indirect=True
 )
 def test_workers_come_back_as_who_they_were(written: Any, tmp_path: Path) -> None:
     expected = written["workers"]

@@ -25,7 +25,7 @@ def pytest_asyncio_loop_factories(item: pytest.Item) -> dict[str, Callable[[], a
 
 @pytest.fixture(scope="module", params=["installed", pytest.param("newest", marks=pytest.mark.newest)])
 def programs(request: pytest.FixtureRequest) -> Iterator[str]:
-    """Run a test with the installed servers and proxies, and in `make test-newest` with their newest releases."""
+    """Run a test with the installed servers and proxies, and in `make soak-newest` with their newest releases."""
     with pytest.MonkeyPatch.context() as patch:
         if request.param == "newest":
             if not NEWEST.exists():

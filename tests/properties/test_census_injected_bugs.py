@@ -87,7 +87,7 @@ def test_history_breaks_an_invariant_without_each_safeguard_of_the_census(name: 
     assert BUGS[name].is_detected_by(BUGS[name].seed)
 
 
-@pytest.mark.release
+@pytest.mark.soak
 @pytest.mark.parametrize("seed", sorted({bug.seed for bug in BUGS.values()}))
 def test_histories_that_detect_the_bugs_pass_with_all_safeguards(seed: int) -> None:
     history_of_large_rooms(seed)

@@ -9,7 +9,7 @@ from harness.histories.history_testbed import Scenario
 from harness.histories.simulated_histories import SimulatedTestbed, scenario_of, simulate
 from harness.simulation.heartbeat_network import create_heartbeat_network, dormancy_in_small_clusters
 from harness.simulation.nodes import Cluster
-from harness.suite.suites import for_release, seeds
+from harness.suite.suites import for_soak, seeds
 from palaver.links.indirect import SEARCH_SECONDS
 from palaver.links.port import HEARTBEAT_SECONDS, SILENCE_SECONDS
 
@@ -31,7 +31,7 @@ class HeartbeatCluster(Cluster):
     create_network = create_heartbeat_network
 
 
-@pytest.mark.parametrize("fault", ["freeze", *for_release("power loss", "isolation")])
+@pytest.mark.parametrize("fault", ["freeze", *for_soak("power loss", "isolation")])
 def test_idle_room_has_a_new_owner_after_one_link_timeout(fault: str) -> None:
     cluster = HeartbeatCluster(*"abcdefghijkl")
     cluster.enter_at("a", "alice")

@@ -315,7 +315,7 @@ def test_cluster_agrees_with_the_manual(seed: int) -> None:
     Meeting(seed).run()
 
 
-@pytest.mark.release
+@pytest.mark.soak
 @pytest.mark.parametrize("first_seed", range(100, 400, 20))
 def test_cluster_agrees_with_the_manual_in_many_meetings(first_seed: int) -> None:
     run_meetings(range(first_seed, first_seed + 20))

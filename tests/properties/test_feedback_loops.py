@@ -12,7 +12,7 @@ import pytest
 
 from harness.simulation.impatient_clients import IDLE_SECONDS, ImpatientClient
 from harness.simulation.loaded_cluster import Cost, LoadedCluster
-from harness.suite.suites import for_release, seeds
+from harness.suite.suites import for_soak, seeds
 from palaver.protocol.close_codes import CloseCode
 from palaver.rooms import session_manager, turns
 from palaver.signaling import admission
@@ -122,7 +122,7 @@ class Rush:
 
 
 @pytest.mark.parametrize("seed", seeds(5, quick=1))
-@pytest.mark.parametrize("failure", ["killed", *for_release("frozen")])
+@pytest.mark.parametrize("failure", ["killed", *for_soak("frozen")])
 def test_loss_of_a_loaded_node_costs_no_seat_and_disconnects_no_bystander(failure, seed):
     loss = NodeLoss(failure, seed)
     assert (loss.lost_seats, loss.disconnected_bystanders, loss.is_everybody_back) == (0, 0, True)
@@ -141,20 +141,20 @@ def test_rush_at_twice_the_capacity_keeps_goodput_and_ends_with_the_rush(seed):
 # --- the histories reveal a missing defence ---
 
 
-@pytest.mark.release
+@pytest.mark.soak
 def test_bystanders_are_disconnected_without_a_budget_per_turn(monkeypatch):
     monkeypatch.setattr(turns, "BUDGET_SECONDS", math.inf)
     monkeypatch.setattr(turns, "BACKGROUND_SECONDS", math.inf)
     assert NodeLoss("killed", 0).disconnected_bystanders > 50
 
 
-@pytest.mark.release
+@pytest.mark.soak
 def test_seats_are_lost_if_grace_periods_do_not_restart(monkeypatch):
     monkeypatch.setattr(session_manager, "MAX_GRACE_EXTENSION_SECONDS", 0.0)
     assert NodeLoss("killed", 0).lost_seats > 20
 
 
-@pytest.mark.release
+@pytest.mark.soak
 def test_rush_collapses_without_admission(monkeypatch):
     monkeypatch.setattr(admission, "OVERLOAD_LIMITS", {})
     assert Rush(0).goodput < 0.4

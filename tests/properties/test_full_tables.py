@@ -35,7 +35,7 @@ def assert_pass_with_full_tables(*arguments: str) -> None:
         *arguments,
     ]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True)
-    assert done.returncode == 0, done.stdout[-4000:]  # which is 5 if no test has run
+    assert done.returncode == 0 and " passed" in done.stdout, done.stdout[-4000:]
 
 
 @pytest.mark.slow
@@ -45,8 +45,11 @@ def test_guarantees_about_records_hold_with_full_tables() -> None:
     assert_pass_with_full_tables("--suite", "quick", *ABOUT_RECORDS)
 
 
-@pytest.mark.release
+@pytest.mark.soak
 @pytest.mark.timeout(1800)
-@pytest.mark.parametrize("suite", ["quick", "slow", pytest.param("alone", marks=pytest.mark.default_timeouts)])
-def test_all_guarantees_hold_with_full_tables(suite: str) -> None:
-    assert_pass_with_full_tables("--suite", suite, *files_of_guarantees())
+@pytest.mark.parametrize(
+    ("suite", "schedule"),
+    [("quick", "parallel"), ("slow", "parallel"), pytest.param("slow", "alone", marks=pytest.mark.default_timeouts)],
+)
+def test_all_guarantees_hold_with_full_tables(suite: str, schedule: str) -> None:
+    assert_pass_with_full_tables("--suite", suite, "--schedule", schedule, *files_of_guarantees())

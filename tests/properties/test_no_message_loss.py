@@ -162,7 +162,7 @@ def test_a_client_heartbeat_during_a_room_failover_does_not_acknowledge_undelive
 @pytest.mark.parametrize(
     ("fault", "seed"),
     [
-        pytest.param(fault, seed, marks=pytest.mark.release if seed >= often else ())
+        pytest.param(fault, seed, marks=pytest.mark.soak if seed >= often else ())
         for fault, often in FAULTS.items()
         for seed in range(3 * often)
     ],

@@ -24,7 +24,7 @@ CALLS = (
 )
 
 
-@pytest.mark.release  # repeats unit tests in a second pytest
+@pytest.mark.soak  # repeats unit tests in a second pytest
 def test_signaling_tests_pass_with_the_room_owner_at_another_node() -> None:
     plugin = ["-p", "harness.suite.remote_owner_plugin", "-p", "no:cacheprovider"]
     files = [TESTS / f"unit/signaling/test_{each}.py" for each in CALLS]

@@ -2,7 +2,7 @@
 
 The machines' disks also fill up, slow down and hang, and their tickets expire.
 
-    make soak-operations                                    # 36 sequences that follow those of the release tests
+    make soak-operations                                    # 36 sequences that follow those of test_operations.py
     make soak-operations ARGS="--first 7 --count 1"         # repeat one seed
     make soak-operations ARGS="--count 9 --operation restore --operation kill_leader"
 

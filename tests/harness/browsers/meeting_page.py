@@ -12,13 +12,13 @@ from playwright.async_api import Browser, Page
 from harness.browsers.browser import SMALL_CAMERA, BrowserClient, Participant, WebSocketProxy, join_link, participant
 from harness.processes.node import RunningNode, running_node
 from harness.rtc.media import LOOPBACK
-from harness.suite.suites import for_release
+from harness.suite.suites import for_soak
 from harness.suite.waiting import TIMEOUT_SECONDS
 from palaver.client import Client as PythonClient
 from palaver.client import connect
 
 MODES = pytest.mark.parametrize("mode", ["node", "p2p"])
-NODE_MODE_IN_CI = pytest.mark.parametrize("mode", ["node", *for_release("p2p")])
+NODE_MODE_IN_CI = pytest.mark.parametrize("mode", ["node", *for_soak("p2p")])
 ROOM = "garden"
 # Page without audio. Three voices at 50 packets per second each way would leave a small machine no capacity for video.
 SILENT = """const ask = navigator.mediaDevices.getUserMedia.bind(navigator.mediaDevices);

@@ -12,8 +12,9 @@ from harness.suite.waiting import TIMEOUT_SECONDS
 
 
 def clean_environ(**more: str) -> dict[str, str]:
-    """Return the environment of this process without PALAVER_ variables, plus `more`."""
-    return {name: value for name, value in os.environ.items() if not name.startswith("PALAVER_")} | more
+    """Return the environment of this process without PALAVER_ variables and the tests' fixed hash seed, plus `more`."""
+    withheld = ("PALAVER_", "PYTHONHASHSEED")
+    return {name: value for name, value in os.environ.items() if not name.startswith(withheld)} | more
 
 
 def palaver(*arguments: str, code: int = 0, python: Path | str = sys.executable) -> str:

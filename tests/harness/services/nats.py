@@ -23,8 +23,8 @@ NATS_LINK_TIMEOUT_SECONDS = 3
 
 OVER_NATS = [needs_nats, pytest.mark.default_timeouts(seconds=NATS_LINK_TIMEOUT_SECONDS)]
 also_over_nats = pytest.mark.parametrize("transport", ["gossip", pytest.param("nats", marks=OVER_NATS)], indirect=True)
-also_over_nats_for_release = pytest.mark.parametrize(
-    "transport", ["gossip", pytest.param("nats", marks=[*OVER_NATS, pytest.mark.release])], indirect=True
+also_over_nats_for_soak = pytest.mark.parametrize(
+    "transport", ["gossip", pytest.param("nats", marks=[*OVER_NATS, pytest.mark.soak])], indirect=True
 )
 
 

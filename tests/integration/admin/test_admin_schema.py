@@ -11,7 +11,7 @@ from hypothesis import HealthCheck, given, settings
 
 from harness.clients.operator import ADMIN_TOKEN, OPERATOR
 from harness.processes.process import dev_node
-from harness.suite.suites import for_release
+from harness.suite.suites import for_soak
 
 pytestmark = pytest.mark.untimed
 
@@ -44,7 +44,7 @@ def has_no_end(operation: Any) -> bool:
     return any("text/event-stream" in each.get("content", {}) for each in answers)
 
 
-@pytest.mark.parametrize("examples", [2, *for_release(20)])
+@pytest.mark.parametrize("examples", [2, *for_soak(20)])
 @pytest.mark.parametrize("mode", ["positive", "negative"])
 def test_admin_api_conforms_to_its_openapi_document(api: Any, mode: str, examples: int) -> None:
     """Every operation: no request breaks the node, what does not fit is refused, and each answer is a documented one."""

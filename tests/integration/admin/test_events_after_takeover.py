@@ -12,7 +12,7 @@ from harness.apps.webhook_receiver import WebhookReceiver, webhook_receiver
 from harness.processes.cluster import ClusterNode, process_cluster
 from harness.processes.settings import KEY_ID
 from harness.rtc.media import LOOPBACK
-from harness.services.nats import also_over_nats_for_release
+from harness.services.nats import also_over_nats_for_soak
 from harness.suite.waiting import wait_until
 from palaver.client import connect
 
@@ -26,7 +26,7 @@ async def taken(hook: WebhookReceiver, count: int) -> list[dict[str, Any]]:
     return told
 
 
-@also_over_nats_for_release
+@also_over_nats_for_soak
 async def test_killing_the_room_owner_node_neither_loses_nor_duplicates_webhook_events(
     tmp_path: Path, transport: tuple[str, ...]
 ) -> None:

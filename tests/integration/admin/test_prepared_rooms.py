@@ -14,7 +14,7 @@ from harness.clients.operator import ADMIN_SETTINGS, ADMIN_TOKEN
 from harness.processes.cluster import ClusterNode, process_cluster
 from harness.processes.command import palaver
 from harness.processes.process import serving_process
-from harness.services.nats import also_over_nats_for_release
+from harness.services.nats import also_over_nats_for_soak
 from harness.suite.waiting import poll_until
 from palaver.client import ConnectionLost, RequestRefused, connect
 from palaver.server import Admin
@@ -31,7 +31,7 @@ async def join(node: ClusterNode, identity: str, room: str = "plenum", role: Any
         return await client.join(room)
 
 
-@also_over_nats_for_release
+@also_over_nats_for_soak
 async def test_preconfigured_room_survives_the_loss_of_every_node(tmp_path: Path, transport: tuple[str, ...]) -> None:
     with process_cluster(tmp_path, "abc", *transport) as cluster:
         a, b, c = cluster.nodes.values()
@@ -97,7 +97,7 @@ def test_admin_api_and_cli_list_preconfigured_rooms_that_are_not_open_yet(tmp_pa
         assert "not opened yet; prepared, ends " in palaver("rooms", "plenum", *asked)
 
 
-@pytest.mark.release  # the same as among the nodes of a cluster
+@pytest.mark.soak  # the same as among the nodes of a cluster
 async def test_room_preconfigured_at_one_worker_process_has_its_settings_at_all_workers(tmp_path: Path) -> None:
     names = [f"room-{number}" for number in range(8)]
     with serving_process(tmp_path, ADMIN_SETTINGS, "--workers", "2") as node:

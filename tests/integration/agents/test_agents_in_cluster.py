@@ -16,7 +16,7 @@ import pytest
 
 from harness.clients.agent_worker import Caller, agent_worker, list_workers
 from harness.processes.cluster import process_cluster
-from harness.services.nats import also_over_nats_for_release
+from harness.services.nats import also_over_nats_for_soak
 from harness.suite.waiting import poll_until
 from palaver.client import connect
 
@@ -61,8 +61,8 @@ async def test_killed_and_frozen_agents_are_replaced_before_their_sessions_expir
                 assert len(caller.client.room.peers) == 1
 
 
-@pytest.mark.release  # combines the loss of an agent with the loss of nodes, as test_failure_table.py does
-@also_over_nats_for_release
+@pytest.mark.soak  # combines the loss of an agent with the loss of nodes, as test_failure_table.py does
+@also_over_nats_for_soak
 async def test_agent_is_replaced_if_its_worker_its_node_and_the_room_owner_node_are_killed_together(
     tmp_path: Path,
     transport: tuple[str, ...],

@@ -13,7 +13,7 @@ from harness.clients.raw_client import joined_client
 from harness.processes.cluster import ClusterNode, process_cluster
 from harness.processes.command import palaver
 from harness.processes.node import running_node
-from harness.services.nats import also_over_nats_for_release
+from harness.services.nats import also_over_nats_for_soak
 from integration.failures.test_planned_restart import assert_locked_out
 from palaver.client import RequestRefused, connect
 from palaver.server import Admin, AdminError
@@ -27,7 +27,7 @@ async def come(node: ClusterNode, code: str) -> str:
         return (await guest.join(ROOM, name="Anna")).you.identity
 
 
-@also_over_nats_for_release
+@also_over_nats_for_soak
 async def test_invitation_and_lock_survive_the_loss_of_a_node_and_a_restart_of_the_whole_cluster(
     tmp_path: Path, transport: tuple[str, ...]
 ) -> None:

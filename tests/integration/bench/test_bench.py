@@ -12,7 +12,7 @@ import pytest
 from msgspec.structs import replace
 
 from harness.processes.node import RunningNode, running_node
-from harness.suite.suites import for_release
+from harness.suite.suites import for_soak
 from harness.suite.waiting import poll_until
 from palaver.bench.load_test import LoadTestRun, RunMeasurement
 from palaver.bench.plan_builder import build_plan
@@ -250,7 +250,7 @@ async def test_load_generator_names_the_setting_to_raise_when_a_node_limit_ends_
         assert told(await measured(node, scenario)) == []
 
 
-@pytest.mark.parametrize("name", ["relay", "fanout", *for_release("trickle", "slow-reader")])
+@pytest.mark.parametrize("name", ["relay", "fanout", *for_soak("trickle", "slow-reader")])
 async def test_benchmark_loads_a_node_up_to_its_rate_limits(name: str) -> None:
     """With a part of its limits, so that a slow machine reaches them, too, and the bursts are used up while it warms up."""
     limits = {

@@ -23,7 +23,7 @@ from benches.servers.rival_servers import SOURCES, Side, build_clients
 from harness.networks.host_network import needs_hosts
 from harness.programs.go import GO, QUICK_BUILD
 from harness.programs.readme import WITHOUT_BUILDS, commands, terminal
-from harness.suite.suites import for_release
+from harness.suite.suites import for_soak
 from palaver.bench import call_script
 from palaver.core import BroadcastReceived
 
@@ -67,7 +67,7 @@ def run_benchmark(module: str, *arguments: str | Path) -> str:
 
 
 @pytest.mark.skipif(GO is None, reason="needs Go")
-@pytest.mark.parametrize("option", ["", *for_release("--all")], ids=["rates", "all"])
+@pytest.mark.parametrize("option", ["", *for_soak("--all")], ids=["rates", "all"])
 def test_benchmark_report_has_the_figures_of_the_readme_first_and_every_figure_in_a_chart(
     option: str, tmp_path: Path
 ) -> None:
@@ -110,7 +110,7 @@ def test_staying_clients_have_the_intervals_of_the_model_that_is_compared_with_a
     }
 
 
-@pytest.mark.release
+@pytest.mark.soak
 def test_gossip_broadcast_benchmark_prints_a_row_for_every_measurement() -> None:
     output = run_benchmark("benches.broadcasts.broadcasts", "--quick", "--all")
     for size in ("100 B", "1 KiB", "64 KiB"):
@@ -120,26 +120,26 @@ def test_gossip_broadcast_benchmark_prints_a_row_for_every_measurement() -> None
         assert row in output
 
 
-@pytest.mark.release
+@pytest.mark.soak
 def test_web_benchmark_prints_a_ratio_for_a_call_and_for_a_push() -> None:
     output = run_benchmark("benches.servers.web_servers", "--quick")
     assert len(re.findall(r"one worker \| \d+ µs \| python-socketio: \d+ µs \| \d", output)) == 2, output
 
 
-@pytest.mark.release
+@pytest.mark.soak
 def test_node_benchmark_prints_a_ratio_for_every_operation() -> None:
     output = run_benchmark("benches.gossip.node_operations", "--quick", "--earlier", sys.executable)
     assert len(re.findall(r"µs \| (?:60 members|earlier release): [\d,.]+ µs \| \d", output)) == 8, output
 
 
-@pytest.mark.release  # like the other benchmarks besides `make bench`
+@pytest.mark.soak  # like the other benchmarks besides `make bench`
 def test_call_benchmark_fills_a_call_by_every_protocol_and_measures_the_wait_of_another_room() -> None:
     output = run_benchmark("benches.calls.call_setup", "--quick")
     assert len(re.findall(r"CPU for a call of [24]: [^|]+(?:\| [\d,]+ ms ){3}\| [1-9]\d* \| [\d.]+ MB", output)) == 6
     assert re.search(r"longest wait of another room[^|]+\| [\d,]+ ms", output)
 
 
-@pytest.mark.release
+@pytest.mark.soak
 @pytest.mark.skipif(GO is None, reason="needs Go")
 @pytest.mark.timeout(1800)  # the first run compiles Centrifugo and LiveKit's SDK
 def test_server_benchmark_measures_every_part_beside_centrifugo_and_an_earlier_release() -> None:
@@ -159,7 +159,7 @@ def test_server_benchmark_measures_every_part_beside_centrifugo_and_an_earlier_r
     assert baselines("CPU per packet, 2 audio calls of two") == ["earlier release", "kernel floor"]
 
 
-@pytest.mark.release
+@pytest.mark.soak
 @pytest.mark.skipif(GO is None, reason="needs Go")
 @pytest.mark.parametrize("command", [("send", 10_000, 100), ("talk", 10_000, 1)], ids=lambda command: command[0])
 def test_server_benchmark_fails_if_a_node_refuses_messages(
@@ -174,7 +174,7 @@ def test_server_benchmark_fails_if_a_node_refuses_messages(
             side.run(*command)
 
 
-@pytest.mark.release
+@pytest.mark.soak
 @needs_hosts()
 @pytest.mark.skipif(GO is None, reason="needs Go")
 @pytest.mark.timeout(1800)  # the first run compiles Centrifugo and LiveKit's SDK
@@ -243,7 +243,7 @@ def test_machine_benchmark_has_all_rates_only_if_servers_and_clients_have_four_p
     assert machine.with_one_server_core() == ([0, 0, 0, 0], client_cpus)
 
 
-@pytest.mark.release  # test_livekit_agents.py has the same takeovers
+@pytest.mark.soak  # test_livekit_agents.py has the same takeovers
 @pytest.mark.timeout(900)  # the first run installs LiveKit's Agents SDK
 def test_voice_agent_benchmark_reports_the_audio_gap_after_a_worker_is_killed_or_frozen() -> None:
     output = run_benchmark("benches.calls.voice_takeover", "--quick")
@@ -291,7 +291,7 @@ def test_benchmark_skips_a_competitor_that_cannot_be_installed_and_gives_the_rea
     assert str(skipped) == f"Skipped: rival ({reason})."
 
 
-@pytest.mark.release
+@pytest.mark.soak
 def test_benchmark_of_held_people_counts_the_seats_after_a_worker_is_killed() -> None:
     output = run_benchmark("benches.rooms.people", "--quick", "--hold=200")
     assert "| seats lost | 0 |" in output

@@ -17,7 +17,7 @@ ROOT = Path(__file__).parents[3]
 CALLERS = ROOT / "target" / "debug" / "palaver-callers"
 
 
-@pytest.mark.release
+@pytest.mark.soak
 @pytest.mark.timeout(600)
 @pytest.mark.skipif(os.geteuid() != 0 or shutil.which("node") is None, reason="needs root and Node.js")
 def test_quick_run_reports_a_row_for_each_case():

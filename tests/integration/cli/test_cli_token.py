@@ -140,12 +140,12 @@ def test_token_command_warns_of_grants_that_restrict_nothing(tmp_path: Path) -> 
         (["--ttl", "2d"], "at most auth.max_ttl_seconds"),
         (["--grant", "canPublsh=true"], "did you mean canPublish?"),
         (["--grant", "canPublishSources=cam"], "the node would refuse this token"),
-        pytest.param(["--ttl", "soon"], "is not a duration", marks=pytest.mark.release),
-        pytest.param(["--role", "king"], "--role", marks=pytest.mark.release),
-        pytest.param(["--grant", "diag=1"], "must be true or false", marks=pytest.mark.release),
-        pytest.param(["--key", "other"], "there is no key other", marks=pytest.mark.release),
-        pytest.param(["--config", "/nowhere/palaver.toml"], "cannot be read: No such file", marks=pytest.mark.release),
-        pytest.param(["--name", "a\nb"], "without control characters", marks=pytest.mark.release),
+        pytest.param(["--ttl", "soon"], "is not a duration", marks=pytest.mark.soak),
+        pytest.param(["--role", "king"], "--role", marks=pytest.mark.soak),
+        pytest.param(["--grant", "diag=1"], "must be true or false", marks=pytest.mark.soak),
+        pytest.param(["--key", "other"], "there is no key other", marks=pytest.mark.soak),
+        pytest.param(["--config", "/nowhere/palaver.toml"], "cannot be read: No such file", marks=pytest.mark.soak),
+        pytest.param(["--name", "a\nb"], "without control characters", marks=pytest.mark.soak),
     ],
 )
 def test_token_command_exits_with_code_2_and_a_message_on_invalid_arguments(

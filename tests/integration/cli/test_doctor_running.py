@@ -18,7 +18,7 @@ from harness.clients.operator import ADMIN_TOKEN
 from harness.inputs.doctor import DoctorSetup, doctor
 from harness.processes.process import serving_process
 from harness.services.nats import needs_nats
-from harness.suite.suites import for_release
+from harness.suite.suites import for_soak
 from harness.suite.waiting import TIMEOUT_SECONDS, poll_until
 from palaver.cluster import Authority
 from palaver.doctor.gateway_url import check_handshake_status
@@ -113,7 +113,7 @@ def test_doctor_reports_servers_that_a_running_node_cannot_reach(scene: DoctorSe
     assert "tracing.endpoint" in traces and "Connection refused" in traces
 
 
-@pytest.mark.parametrize("flags", [*for_release(()), ("--workers", "2")], ids=["one process", "workers"])
+@pytest.mark.parametrize("flags", [*for_soak(()), ("--workers", "2")], ids=["one process", "workers"])
 def test_doctor_reports_that_the_admin_http_port_still_serves_a_replaced_certificate(
     scene: DoctorSetup, inattentive: dict[str, str], flags: tuple[str, ...]
 ) -> None:

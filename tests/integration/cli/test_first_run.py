@@ -21,7 +21,7 @@ from harness.releases.first_run import DevNode, FreshClone
 from harness.rtc.encoder import encoder, write_certificate
 from harness.rtc.media import LOOPBACK, Sink
 from harness.rtc.whip import OBS, PLAYER, WHIP_ENABLED, Reply, ask, endpoint_url, player
-from harness.suite.suites import for_release
+from harness.suite.suites import for_soak
 from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import Client, connect
 from palaver.rtc.patterns import TestPicture, TestTone
@@ -100,7 +100,7 @@ def recorded_frames(folder: Path) -> int:
     return frames
 
 
-@pytest.mark.parametrize("has_cluster", ["true", *for_release("false")])
+@pytest.mark.parametrize("has_cluster", ["true", *for_soak("false")])
 async def test_call_and_recording_continue_when_the_node_switches_from_aiortc_to_the_native_engine(
     clone: FreshClone, has_cluster: str
 ) -> None:
@@ -148,7 +148,7 @@ async def test_livekit_client_is_asked_to_retry_until_the_native_media_engine_is
             await ben.hears("anna")
 
 
-@pytest.mark.release  # the same refusal as for FFmpeg, and the same switch as for LiveKit's clients
+@pytest.mark.soak  # the same refusal as for FFmpeg, and the same switch as for LiveKit's clients
 async def test_whip_and_whep_clients_are_asked_to_retry_until_the_native_media_engine_is_built(
     clone: FreshClone,
 ) -> None:
@@ -200,7 +200,7 @@ async def test_nodes_of_one_git_checkout_share_one_build_of_the_native_media_eng
         ]
 
 
-@pytest.mark.release  # the test above switches two nodes during a call
+@pytest.mark.soak  # the test above switches two nodes during a call
 async def test_call_continues_when_its_remote_media_node_switches_from_aiortc_to_the_native_engine(
     clone: FreshClone,
 ) -> None:

@@ -17,7 +17,7 @@ from harness.networks.ports import free_port
 from harness.processes.command import clean_environ
 from harness.processes.process import TOLERATES_STALLS, NodeProcess, dev_command, write_settings
 from harness.releases.first_run import FreshClone
-from harness.suite.suites import for_release
+from harness.suite.suites import for_soak
 from harness.suite.waiting import poll_until
 from palaver.cli.native_build import ENGINE
 from palaver.core import _native
@@ -67,7 +67,7 @@ def prepare_node(tmp_path: Path, cargo: str, command: str = "dev"):
     return line, clean_environ(PATH=f"{tmp_path / 'bin'}:{os.environ['PATH']}", PYTHONPATH="", **TOLERATES_STALLS)
 
 
-@pytest.mark.parametrize("command", ["dev", *for_release("serve")])
+@pytest.mark.parametrize("command", ["dev", *for_soak("serve")])
 def test_node_of_a_cluster_beyond_loopback_builds_the_full_core_once_and_starts(tmp_path: Path, command: str) -> None:
     line, environment = prepare_node(tmp_path, CARGO, command)
     with NodeProcess(line, environment=environment) as node:
@@ -84,7 +84,7 @@ def has_ended(pid: str) -> bool:
         return True
 
 
-@pytest.mark.parametrize("signal_name", ["SIGTERM", *for_release("SIGINT", "SIGKILL")])
+@pytest.mark.parametrize("signal_name", ["SIGTERM", *for_soak("SIGINT", "SIGKILL")])
 def test_build_of_the_full_core_stops_with_its_node(tmp_path: Path, signal_name: str) -> None:
     line, environment = prepare_node(tmp_path, ENDLESS_CARGO)
     compiler = tmp_path / "compiler.pid"

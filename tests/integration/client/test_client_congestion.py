@@ -48,7 +48,7 @@ class EncodedCamera(MediaStreamTrack):
         return packet
 
 
-@pytest.mark.release
+@pytest.mark.soak
 async def test_eight_cameras_have_their_full_frame_rate_within_twenty_seconds_after_congestion(tmp_path):
     async with AsyncExitStack() as stack:
         network = stack.enter_context(closing(HostNetwork()))

@@ -20,7 +20,7 @@ from harness.networks.host_cluster import host_cluster
 from harness.networks.host_network import needs_hosts
 from harness.processes.cluster import ClusterNode, process_cluster
 from harness.programs.npm import node_command
-from harness.services.nats import also_over_nats_for_release
+from harness.services.nats import also_over_nats_for_soak
 from harness.suite.waiting import poll_until, wait_until
 from palaver.client import connect
 
@@ -230,7 +230,7 @@ async def talking(people: list[Person]) -> AsyncIterator[None]:
         assert len({*each.peers}) == 1, f"{each.identity} lost its seat"
 
 
-@also_over_nats_for_release
+@also_over_nats_for_soak
 async def test_clients_keep_messages_and_sessions_through_node_failures_and_a_network_change(
     tmp_path: Path, transport: tuple[str, ...]
 ) -> None:

@@ -115,7 +115,7 @@ async def test_dropout_leaves_no_damaged_picture_and_spares_the_recordings_of_ot
             assert max(map(read_number, file.decode(video=0))) > picture.frames - 2 * FPS
 
 
-@pytest.mark.release
+@pytest.mark.soak
 @pytest.mark.measured_gaps
 async def test_video_bitrate_rises_on_a_free_link_fits_into_a_narrow_one_and_recovers(hosts: Hosts) -> None:
     picture, sizes = NoisyPicture(), []

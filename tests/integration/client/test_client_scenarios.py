@@ -15,7 +15,7 @@ import pytest
 
 from harness.clients.client_scenarios import Scenario, Scene, Step, run_scenarios
 from harness.programs.npm import needs_websocket
-from harness.suite.suites import for_release
+from harness.suite.suites import for_soak
 from harness.suite.waiting import wait_until
 
 RESUMES = ("expect", "resumed")
@@ -184,7 +184,7 @@ LONG_SCENARIOS = [
 
 
 @needs_websocket
-@pytest.mark.parametrize("table", [SCENARIOS, *for_release(LONG_SCENARIOS)], ids=["short", "long"])
+@pytest.mark.parametrize("table", [SCENARIOS, *for_soak(LONG_SCENARIOS)], ids=["short", "long"])
 async def test_both_clients_pass_all_scenarios(table: list[Scenario]) -> None:
     scenarios = [scenario for scenario in table if os.environ.get("SCENARIO", "") in scenario.name]
     if not scenarios:

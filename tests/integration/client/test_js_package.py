@@ -24,7 +24,7 @@ from harness.programs.npm import (
     repository,
     run,
 )
-from harness.suite.suites import for_release
+from harness.suite.suites import for_soak
 from palaver.client import connect
 
 pytestmark = pytest.mark.untimed
@@ -101,7 +101,7 @@ def test_npm_and_python_package_manifests_have_the_same_name_and_version() -> No
 
 
 @needs_npm
-@pytest.mark.parametrize("way", [*for_release("folder"), "git"])
+@pytest.mark.parametrize("way", [*for_soak("folder"), "git"])
 def test_npm_package_installs_from_a_folder_and_from_a_git_url(way: str, tmp_path: Path) -> None:
     """dist/ is in git because npm 12 does not run the `prepare` script of a linked folder by default."""
     source = str(CLIENT) if way == "folder" else f"git+file://{repository(tmp_path)}"
@@ -114,7 +114,7 @@ def test_npm_package_installs_from_a_folder_and_from_a_git_url(way: str, tmp_pat
 
 
 @needs_npm
-@pytest.mark.parametrize("way", ["nodenext", *for_release("nest", "node16", "bundler")])
+@pytest.mark.parametrize("way", ["nodenext", *for_soak("nest", "node16", "bundler")])
 def test_typescript_project_compiled_to_commonjs_imports_the_package(way: str, commonjs: Path) -> None:
     """In the settings of a NestJS 10 project, which TypeScript 7 does not have any more, and in those of today."""
     tsc = "../node_modules/.bin/tsc" if way == "nest" else compiler()
@@ -135,7 +135,7 @@ def test_react_components_and_custom_elements_type_check_in_a_tsx_application(pr
     run(compiler(), *options, "react.tsx", "dom.d.ts", cwd=tmp_path)
 
 
-@pytest.mark.release  # other tests here require the package from CommonJS
+@pytest.mark.soak  # other tests here require the package from CommonJS
 @needs_npm
 def test_jest_can_import_the_npm_package_in_a_commonjs_project(commonjs: Path) -> None:
     run("../node_modules/.bin/jest", cwd=commonjs)

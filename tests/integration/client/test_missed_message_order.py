@@ -40,7 +40,7 @@ class Gate(Server):
         await asyncio.gather(forward(reader, node_writer), forward(node_reader, writer))
 
 
-@pytest.mark.parametrize("release", ["this release", "0.7"])
+@pytest.mark.parametrize("release", ["this release", pytest.param("0.7", marks=pytest.mark.soak)])
 async def test_transcript_sorted_by_epoch_and_seq_is_in_order_after_a_snapshot(tmp_path: Path, release: str) -> None:
     if release == "0.7" and (reason := missing_history()):
         pytest.skip(reason)

@@ -61,7 +61,7 @@ def test_invited_nodes_form_a_cluster_and_others_are_refused(
     assert f"node {stranger.node_id} wants to join, but is refused: its ticket is not signed by" in said
 
 
-@pytest.mark.release  # test_workers.py restarts invited workers without their invitation
+@pytest.mark.soak  # test_workers.py restarts invited workers without their invitation
 def test_invited_node_rejoins_after_a_restart_without_its_invitation(
     tmp_path: Path, cluster: ProcessCluster, pair: Pair
 ) -> None:
@@ -105,7 +105,7 @@ def test_cluster_authority_key_rotation_and_node_ban_need_no_restart(
     assert [node["banned"] for node in listed["nodes"] if node["name"] == "d"] == [True]
 
 
-@pytest.mark.release  # another order of the rotation and the revocation above
+@pytest.mark.soak  # another order of the rotation and the revocation above
 def test_old_cluster_authority_key_is_revoked_only_after_the_cluster_knows_the_new_key(
     authority: Path, cluster: ProcessCluster, pair: Pair
 ) -> None:
@@ -120,7 +120,7 @@ def test_old_cluster_authority_key_is_revoked_only_after_the_cluster_knows_the_n
     cluster.invite("c", authority, second.gossip)
 
 
-@pytest.mark.release  # test_authority.py has a missed rotation, and the first test a refused node
+@pytest.mark.soak  # test_authority.py has a missed rotation, and the first test a refused node
 def test_node_that_missed_an_authority_key_rotation_reports_that_it_is_not_admitted(
     tmp_path: Path, authority: Path, cluster: ProcessCluster, pair: Pair
 ) -> None:

@@ -24,7 +24,7 @@ from harness.networks.unreachable_addresses import UNUSED_ADDRESS
 from harness.processes.cluster import ClusterNode, kill_together, process_cluster
 from harness.processes.command import clean_environ, palaver
 from harness.processes.process import dev_node
-from harness.suite.suites import for_release
+from harness.suite.suites import for_soak
 from harness.suite.waiting import TIMEOUT_SECONDS, poll_until
 from palaver.server import AsyncAdmin, PartialListWarning
 
@@ -134,7 +134,7 @@ def test_streaming_command_exits_when_its_stdout_is_closed(shared_state: str) ->
 
 
 @pytest.mark.parametrize(
-    ("killed", "after"), [pytest.param("b", "dead", marks=pytest.mark.release), ("bc", "unreachable")]
+    ("killed", "after"), [pytest.param("b", "dead", marks=pytest.mark.soak), ("bc", "unreachable")]
 )
 def test_doctor_reports_several_killed_nodes_as_unreachable_in_one_finding(
     tmp_path: Path, killed: str, after: str
@@ -172,7 +172,7 @@ def test_file_with_the_local_admin_connection_details_is_owner_only_and_removed_
         assert not note.exists()
 
 
-@pytest.mark.parametrize("number", [signal.SIGTERM, *for_release(signal.SIGHUP)])
+@pytest.mark.parametrize("number", [signal.SIGTERM, *for_soak(signal.SIGHUP)])
 def test_terminated_trial_cluster_removes_its_temporary_files(tmp_path: Path, number: int) -> None:
     process = subprocess.Popen(
         [sys.executable, "-m", "palaver.cli", "cluster", "try", "--nodes", "2"],

@@ -183,7 +183,7 @@ def test_force_leave_does_not_mark_a_reachable_cluster_member_as_dead(eight: Pro
 
 
 @pytest.mark.default_timeouts
-@pytest.mark.release
+@pytest.mark.soak
 def test_force_leave_marks_an_unreachable_member_as_dead(tmp_path: Path) -> None:
     """More than half are stopped: deaths are held, and that one is dead is the operator's word."""
     with process_cluster(tmp_path, "abcdefgh") as cluster:

@@ -87,7 +87,7 @@ def restart_with_invitation(cluster: ProcessCluster, name: str, *options: str, m
     return cluster.start(name, "--set", f"cluster.invitation=file:{file}", more=more)
 
 
-@pytest.mark.release
+@pytest.mark.soak
 def test_steps_of_the_manual_replace_the_authority_without_a_partition(tmp_path: Path) -> None:
     old, new = tmp_path / "old", tmp_path / "new"
     created = [palaver_in_process("cluster", "init", "--json", f"--authority={path}") for path in (old, new)]
@@ -106,7 +106,7 @@ def test_steps_of_the_manual_replace_the_authority_without_a_partition(tmp_path:
         assert alive_members(cluster.nodes["a"]) == {*"abc"}
 
 
-@pytest.mark.release
+@pytest.mark.soak
 def test_running_node_loses_its_links_after_its_ticket_expires_and_returns_with_a_renewal(tmp_path: Path) -> None:
     authority = tmp_path / "authority"
     palaver_in_process("cluster", "init", f"--authority={authority}")

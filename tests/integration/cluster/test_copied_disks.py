@@ -25,7 +25,7 @@ pytestmark = pytest.mark.timeout(300)
 DISPLACED = "the node is displaced from its cluster"
 
 
-@pytest.fixture(params=["gossip", pytest.param("nats", marks=[needs_nats, pytest.mark.release])])
+@pytest.fixture(params=["gossip", pytest.param("nats", marks=[needs_nats, pytest.mark.soak])])
 def cluster(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[ProcessCluster]:
     with ExitStack() as stack:
         flags = ()
@@ -99,7 +99,7 @@ def test_copy_of_a_node_without_seeds_or_members_is_displaced(tmp_path: Path) ->
         assert f"runs at {cluster.nodes['a'].gossip}" in readiness(copy.http)
 
 
-@pytest.mark.release
+@pytest.mark.soak
 @pytest.mark.parametrize("copy_ends", ["before", "after"])
 def test_suspended_original_gives_way_to_its_copy_and_rejoins_after_it(
     cluster: ProcessCluster, tmp_path: Path, copy_ends: str
@@ -121,7 +121,7 @@ def test_suspended_original_gives_way_to_its_copy_and_rejoins_after_it(
 
 
 @needs_nats
-@pytest.mark.release
+@pytest.mark.soak
 def test_copy_that_starts_during_an_outage_of_nats_gives_way_once_it_connects(tmp_path: Path) -> None:
     with (
         nats_server(tmp_path) as server,
@@ -136,7 +136,7 @@ def test_copy_that_starts_during_an_outage_of_nats_gives_way_once_it_connects(tm
         assert cluster.nodes["a"].statuses() == dict.fromkeys("ab", "alive")
 
 
-@pytest.mark.release
+@pytest.mark.soak
 def test_all_workers_of_a_copied_machine_wait_for_the_end_of_the_original(tmp_path: Path) -> None:
     (tmp_path / "b").mkdir()
     with process_cluster(tmp_path, "a") as cluster:

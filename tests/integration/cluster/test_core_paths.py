@@ -92,7 +92,7 @@ async def assert_complete(readers: list[Member], count: int) -> None:
     assert [reader.lost() for reader in readers] == [0] * len(readers)
 
 
-@pytest.mark.release
+@pytest.mark.soak
 @pytest.mark.parametrize("cut_off", [1, 12])
 async def test_25_members_get_all_broadcasts_after_a_partition_of_a_minute(hosts: Hosts, cut_off: int) -> None:
     members = await hosts.start(*[1] * (25 - cut_off), *[2] * cut_off)
@@ -105,7 +105,7 @@ async def test_25_members_get_all_broadcasts_after_a_partition_of_a_minute(hosts
     await assert_complete(members, 960)
 
 
-@pytest.mark.release
+@pytest.mark.soak
 @pytest.mark.shaped_link
 async def test_sender_with_a_full_uplink_waits_for_twenty_equal_readers(hosts: Hosts) -> None:
     hosts.network.add_shaped(4).shape_towards("far", kbit=100_000, queue_ms=50)
@@ -116,7 +116,7 @@ async def test_sender_with_a_full_uplink_waits_for_twenty_equal_readers(hosts: H
         await assert_complete(readers, total)
 
 
-@pytest.mark.release
+@pytest.mark.soak
 @pytest.mark.measured_gaps
 async def test_reader_behind_a_blocked_path_follows_a_megabyte_a_second_within_two_seconds(hosts: Hosts) -> None:
     sender, *readers = await hosts.start(1, 2, 3, 3, 3)
@@ -149,7 +149,7 @@ async def test_all_kinds_of_messages_take_the_detour_of_the_probes(hosts: Hosts,
     ]
 
 
-@pytest.mark.release
+@pytest.mark.soak
 async def test_both_programs_are_told_of_a_path_that_carries_only_probes(
     hosts: Hosts, caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -24,7 +24,7 @@ import aiohttp
 import pytest
 
 from harness.programs.manual import code_blocks
-from harness.suite.suites import for_release
+from harness.suite.suites import for_soak
 from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.core import AsyncCluster
 
@@ -57,7 +57,7 @@ app = FastAPI(lifespan=lifespan)
 """
 
 pytestmark = pytest.mark.timeout(1800)
-with_restarts = pytest.mark.parametrize("restarts", [2, *for_release(50)])
+with_restarts = pytest.mark.parametrize("restarts", [2, *for_soak(50)])
 
 
 def write_program(name: str, folder: Path) -> list[str]:

@@ -38,7 +38,7 @@ async def test_two_machines_outlast_a_full_disk_and_a_restore_of_their_only_vote
         await operations.expect_recovery()
 
 
-@pytest.mark.release
+@pytest.mark.soak
 @pytest.mark.parametrize("layout", LAYOUTS[1:], ids=str)
 async def test_lease_has_one_holder_after_a_restored_majority_meets_newer_disks(tmp_path: Path, layout: Layout) -> None:
     async with operate(tmp_path, layout) as operations:
@@ -60,7 +60,7 @@ async def test_lease_has_one_holder_after_a_restored_majority_meets_newer_disks(
         await operations.expect_recovery()
 
 
-@pytest.mark.release
+@pytest.mark.soak
 @each_size
 @pytest.mark.parametrize("has_votes", [True, False], ids=["whole", "without_votes"])
 async def test_machines_that_were_backed_up_in_turn_grant_leases_after_all_are_restored(
@@ -77,7 +77,7 @@ async def test_machines_that_were_backed_up_in_turn_grant_leases_after_all_are_r
         await operations.expect_recovery()
 
 
-@pytest.mark.release
+@pytest.mark.soak
 @each_size
 async def test_full_disk_of_leader_or_follower_ends_no_call_and_no_lease(tmp_path: Path, layout: Layout) -> None:
     async with operate(tmp_path, layout) as operations:
@@ -87,7 +87,7 @@ async def test_full_disk_of_leader_or_follower_ends_no_call_and_no_lease(tmp_pat
             await operations.expect_recovery()
 
 
-@pytest.mark.release
+@pytest.mark.soak
 @each_size
 @pytest.mark.parametrize("operation", ["hang_disk", "make_disk_read_only"])
 async def test_unwritable_disk_of_the_leader_is_reported_and_ends_no_call_and_no_lease(
@@ -99,7 +99,7 @@ async def test_unwritable_disk_of_the_leader_is_reported_and_ends_no_call_and_no
         await operations.expect_recovery()
 
 
-@pytest.mark.release
+@pytest.mark.soak
 @each_size
 async def test_claim_succeeds_while_each_sync_takes_a_second(tmp_path: Path, layout: Layout) -> None:
     async with operate(tmp_path, layout) as operations:
@@ -108,7 +108,7 @@ async def test_claim_succeeds_while_each_sync_takes_a_second(tmp_path: Path, lay
         await operations.expect_recovery()
 
 
-@pytest.mark.release
+@pytest.mark.soak
 @pytest.mark.parametrize("role", ["follower", "leader"])
 async def test_voter_reports_its_disk_before_a_second_failure_which_stops_only_grants(
     tmp_path: Path, role: str
@@ -131,7 +131,7 @@ async def test_voter_reports_its_disk_before_a_second_failure_which_stops_only_g
         await operations.expect_recovery()
 
 
-@pytest.mark.release
+@pytest.mark.soak
 @each_size
 @pytest.mark.parametrize("renewal", ["renew_by_reload", "renew_by_restart"])
 async def test_expired_cluster_is_renewed_one_machine_at_a_time(tmp_path: Path, layout: Layout, renewal: str) -> None:

@@ -18,7 +18,7 @@ from harness.processes.formation import poll_until_formed
 from harness.processes.process import NodeProcess, serving_process
 from harness.suite.waiting import poll_until
 
-pytestmark = [needs_hosts(), pytest.mark.release, pytest.mark.timeout(300)]
+pytestmark = [needs_hosts(), pytest.mark.soak, pytest.mark.timeout(300)]
 USE_OWN_DNS = """
 mount --bind "$0/resolv.conf" /etc/resolv.conf
 mount --bind "$0/nsswitch.conf" /etc/nsswitch.conf

@@ -22,7 +22,7 @@ from harness.processes.node import RunningNode, running_node
 from harness.processes.process import serving_process
 from harness.processes.settings import node_settings
 from harness.services.nats import nats_server, needs_nats
-from harness.suite.suites import for_release
+from harness.suite.suites import for_soak
 from harness.suite.waiting import poll_until, wait_until
 from palaver.app import App
 from palaver.node import SignalingNode
@@ -134,7 +134,7 @@ async def test_machines_start_one_by_one_and_serve_once_the_expected_number_has_
             await wait_until_healthy(a, b)
 
 
-@pytest.mark.release
+@pytest.mark.soak
 def test_node_that_reaches_only_a_minority_joins_after_the_advised_command(tmp_path: Path) -> None:
     with process_cluster(tmp_path, "abc", "--set", "cluster.expected_machines=3") as cluster:
         kill_together([cluster.nodes[name].running for name in "bc"])
@@ -184,7 +184,7 @@ async def test_node_over_nats_waits_for_the_server_and_for_the_right_credentials
                 await wait_until_healthy(a, b)
 
 
-@pytest.mark.parametrize("address", ["new", *for_release("old")])
+@pytest.mark.parametrize("address", ["new", *for_soak("old")])
 def test_rebuilt_seed_is_found_before_it_founds_a_second_cluster(tmp_path: Path, address: str) -> None:
     seeds, port = tmp_path / "seeds", free_port()
     seeds.write_text(f"127.0.0.1:{port}")

@@ -22,7 +22,7 @@ pytestmark = [
     needs_go,
     needs_nats,
     pytest.mark.default_timeouts,
-    pytest.mark.release,
+    pytest.mark.soak,
     pytest.mark.timeout(900),
 ]
 

@@ -25,14 +25,14 @@ async def test_a_killed_leader_an_empty_disk_and_closed_links_break_no_promise(t
 
 
 @needs_nats
-@pytest.mark.release
+@pytest.mark.soak
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize("seed", range(2 * len(LAYOUTS)))
 async def test_random_operations_break_no_promise(tmp_path: Path, seed: int) -> None:
     await run_sequence(tmp_path, sequence_of(seed))
 
 
-@pytest.mark.release
+@pytest.mark.soak
 async def test_new_pod_whose_lookups_fail_admits_nobody_and_joins_once_dns_works(tmp_path: Path) -> None:
     async with operate(tmp_path, Layout(3)) as operations:
         await operations.install()
@@ -43,7 +43,7 @@ async def test_new_pod_whose_lookups_fail_admits_nobody_and_joins_once_dns_works
         await operations.expect_recovery()
 
 
-@pytest.mark.release
+@pytest.mark.soak
 async def test_pods_that_restart_with_a_cached_dns_answer_meet_once_it_expires(tmp_path: Path) -> None:
     async with operate(tmp_path, Layout(3)) as operations:
         await operations.install()
@@ -56,7 +56,7 @@ async def test_pods_that_restart_with_a_cached_dns_answer_meet_once_it_expires(t
         await operations.expect_recovery()
 
 
-@pytest.mark.release
+@pytest.mark.soak
 async def test_only_seed_founds_no_second_cluster_with_an_empty_disk(tmp_path: Path) -> None:
     async with operate(tmp_path, Layout(3, "refuse")) as operations:
         seed = operations.names[0]
@@ -69,7 +69,7 @@ async def test_only_seed_founds_no_second_cluster_with_an_empty_disk(tmp_path: P
             await operations.expect_recovery()
 
 
-@pytest.mark.release
+@pytest.mark.soak
 async def test_clones_of_a_machine_with_workers_have_a_vote_each(tmp_path: Path) -> None:
     async with operate(tmp_path, Layout(3, "refuse", workers=2)) as operations:
         await operations.start("template")
@@ -84,7 +84,7 @@ async def test_clones_of_a_machine_with_workers_have_a_vote_each(tmp_path: Path)
         await operations.expect_recovery()
 
 
-@pytest.mark.release
+@pytest.mark.soak
 async def test_two_of_three_pods_grant_leases_without_the_one_that_stopped_last(tmp_path: Path) -> None:
     async with operate(tmp_path, Layout(3, "refuse")) as operations:
         await operations.install()
@@ -98,7 +98,7 @@ async def test_two_of_three_pods_grant_leases_without_the_one_that_stopped_last(
         await operations.expect_recovery()
 
 
-@pytest.mark.release
+@pytest.mark.soak
 async def test_pod_that_returns_from_maintenance_makes_up_for_a_power_loss_of_the_leader(tmp_path: Path) -> None:
     async with operate(tmp_path, Layout(3, "refuse")) as operations:
         await operations.install()
@@ -111,12 +111,12 @@ async def test_pod_that_returns_from_maintenance_makes_up_for_a_power_loss_of_th
         await operations.expect_recovery()
 
 
-@pytest.mark.release
+@pytest.mark.soak
 async def test_links_that_a_sidecar_closes_give_only_one_half_a_majority(tmp_path: Path) -> None:
     await run_sequence(tmp_path, OperationSequence(0, Layout(2, "refuse"), ("close_links",)))
 
 
-@pytest.mark.release
+@pytest.mark.soak
 async def test_leases_locks_bans_and_event_ids_hold_while_both_sides_of_closed_links_serve(tmp_path: Path) -> None:
     async with operate(tmp_path, Layout(2, "serve"), has_sidecars=True) as operations:
         await operations.install()

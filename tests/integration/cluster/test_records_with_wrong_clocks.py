@@ -15,7 +15,7 @@ from harness.releases.earlier_release import RELEASE_0_7, earlier_python, missin
 from harness.suite.waiting import poll_until
 
 pytestmark = pytest.mark.default_timeouts
-EARLIER = [pytest.mark.release, pytest.mark.skipif(bool(missing_history()), reason=missing_history() or "")]
+EARLIER = [pytest.mark.soak, pytest.mark.skipif(bool(missing_history()), reason=missing_history() or "")]
 
 
 def ban_ends(http: str) -> list[float]:

@@ -4,7 +4,7 @@
     make upgrade-test FROM=b02dfdc9         # release 0.6, whose nodes are refused
     make upgrade-test FROM=HEAD~50
 
-`make upgrade-test` also runs the longer tests of mixed clusters, tests/soak/upgrade_*.py.
+`make upgrade-test` also runs the longer tests of mixed clusters, tests/soak/test_upgrade_*.py.
 """
 
 from __future__ import annotations

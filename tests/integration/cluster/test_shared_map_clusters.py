@@ -12,7 +12,7 @@ import pytest
 
 from harness.networks.host_network import HostNetwork, needs_hosts
 from harness.releases.earlier_release import LAST_RELEASE, RELEASE_0_6, earlier_python, missing_history
-from harness.suite.suites import for_release
+from harness.suite.suites import for_soak
 from harness.suite.waiting import TIMEOUT_SECONDS, poll_until
 from palaver.core import BlockingCluster
 
@@ -40,7 +40,7 @@ def write_a_megabyte(member: BlockingCluster) -> None:
     assert member.flush(TIMEOUT_SECONDS) == []
 
 
-@pytest.mark.parametrize("release", [LAST_RELEASE, *for_release(RELEASE_0_6)])  # 0.6 has no map
+@pytest.mark.parametrize("release", [LAST_RELEASE, *for_soak(RELEASE_0_6)])  # 0.6 has no map
 def test_a_member_of_an_earlier_release_is_the_seed_of_holders_and_sees_nothing_of_their_map(release: str) -> None:
     if reason := missing_history():
         pytest.skip(reason)
@@ -60,7 +60,7 @@ def test_a_member_of_an_earlier_release_is_the_seed_of_holders_and_sees_nothing_
     assert earlier.returncode == 0
 
 
-@pytest.mark.release
+@pytest.mark.soak
 @pytest.mark.default_timeouts
 def test_a_join_moves_one_copy_of_a_megabyte_and_a_departure_only_hashes() -> None:
     def sent_bytes() -> float:
@@ -89,7 +89,7 @@ def test_a_join_moves_one_copy_of_a_megabyte_and_a_departure_only_hashes() -> No
 
 
 @needs_hosts()
-@pytest.mark.release
+@pytest.mark.soak
 @pytest.mark.default_timeouts
 def test_maps_of_a_hundred_members_are_equal_after_a_partition() -> None:
     secret, members = secrets.token_hex(32), list[BlockingCluster]()

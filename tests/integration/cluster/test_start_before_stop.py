@@ -43,7 +43,7 @@ class Deployment:
         return self.cluster.start(process, *seeds, *flags, join=False, **options, **secret)
 
 
-@pytest.fixture(params=["gossip", pytest.param("nats", marks=[needs_nats, pytest.mark.release])])
+@pytest.fixture(params=["gossip", pytest.param("nats", marks=[needs_nats, pytest.mark.soak])])
 def deployment(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Deployment]:
     with ExitStack() as stack:
         flags = ("--set", "gateway.drain_seconds=0.5")
@@ -105,7 +105,7 @@ def test_old_process_keeps_serving_if_it_is_the_only_seed(deployment: Deployment
     assert readiness(old.http) == "ok\n" and not old.running.logged("draining")
 
 
-@pytest.mark.release
+@pytest.mark.soak
 def test_replaced_process_never_takes_its_place_back_while_the_new_one_runs(deployment: Deployment) -> None:
     other = deployment.start("b", "other")
     old = deployment.start("a", "old", *REPLACES, "--http-port", str(free_port()))
@@ -120,7 +120,7 @@ def test_replaced_process_never_takes_its_place_back_while_the_new_one_runs(depl
     poll_until_ready(old)
 
 
-@pytest.mark.release
+@pytest.mark.soak
 def test_new_process_replaces_one_of_release_0_7_which_cannot_drain(deployment: Deployment, tmp_path: Path) -> None:
     if reason := missing_history():
         pytest.skip(reason)
@@ -136,7 +136,7 @@ def test_new_process_replaces_one_of_release_0_7_which_cannot_drain(deployment: 
     poll_until_ready(new)
 
 
-@pytest.mark.release
+@pytest.mark.soak
 def test_all_workers_of_a_machine_drain_for_its_new_process(tmp_path: Path) -> None:
     authority = tmp_path / "authority"
     palaver_in_process("cluster", "init", "--authority", str(authority))

@@ -31,7 +31,7 @@ from palaver.core import ClusterDriver
 from palaver.links.tickets import GRACE_SECONDS
 
 pytestmark = [needs_nats, pytest.mark.timeout(600), pytest.mark.default_timeouts]
-release = pytest.mark.release
+soak = pytest.mark.soak
 
 SHORT = round(15 * TIMEOUT_FACTOR)
 """Lifetime of a ticket that expires soon after three nodes have formed a cluster, in seconds."""
@@ -216,7 +216,7 @@ async def keep_talking(call: Call, seconds: float) -> None:
 
 @pytest.mark.parametrize(
     ("site", "pause_seconds"),
-    [("tcp", 0), *(pytest.param(variant, 70, marks=release) for variant in (*TRANSPORTS, *WITH_WORKERS))],
+    [("tcp", 0), *(pytest.param(variant, 70, marks=soak) for variant in (*TRANSPORTS, *WITH_WORKERS))],
     indirect=["site"],
 )
 async def test_expired_cluster_keeps_its_call_and_is_renewed_one_node_at_a_time(site: Site, pause_seconds: int) -> None:
@@ -240,7 +240,7 @@ async def test_expired_cluster_keeps_its_call_and_is_renewed_one_node_at_a_time(
     site.expect_healthy()
 
 
-@release
+@soak
 @pytest.mark.parametrize("site", [*TRANSPORTS, *WITH_WORKERS], indirect=True)
 async def test_call_ends_up_in_one_room_if_expired_nodes_are_renewed_by_restarts(site: Site) -> None:
     site.install(a=SHORT, b=SHORT, c=SHORT)
@@ -256,7 +256,7 @@ async def test_call_ends_up_in_one_room_if_expired_nodes_are_renewed_by_restarts
         await call.expect_one_room()
 
 
-@release
+@soak
 @pytest.mark.parametrize("site", TRANSPORTS, indirect=True)
 def test_valid_node_opens_no_new_link_with_two_expired_members(site: Site) -> None:
     site.install(a=YEAR, b=SHORT, c=SHORT)
@@ -275,7 +275,7 @@ def test_valid_node_opens_no_new_link_with_two_expired_members(site: Site) -> No
     site.expect_healthy()
 
 
-@release
+@soak
 @pytest.mark.parametrize("site", TRANSPORTS, indirect=True)
 async def test_first_expired_node_loses_its_links_and_returns_when_all_have_expired(site: Site) -> None:
     later = SHORT + 3 * round(GRACE_SECONDS)
@@ -293,7 +293,7 @@ async def test_first_expired_node_loses_its_links_and_returns_when_all_have_expi
         await call.expect_one_room()
 
 
-@release
+@soak
 @pytest.mark.parametrize("site", TRANSPORTS, indirect=True)
 def test_node_with_a_ticket_of_a_revoked_key_gets_no_link_until_it_is_invited_again(site: Site) -> None:
     site.install(a=YEAR, b=YEAR, c=YEAR)
@@ -313,7 +313,7 @@ def test_node_with_a_ticket_of_a_revoked_key_gets_no_link_until_it_is_invited_ag
     site.expect_healthy()
 
 
-@release
+@soak
 @pytest.mark.parametrize("site", TRANSPORTS, indirect=True)
 def test_new_node_joins_an_expired_cluster_only_after_its_renewal(site: Site) -> None:
     site.install(a=SHORT, b=SHORT)
@@ -327,7 +327,7 @@ def test_new_node_joins_an_expired_cluster_only_after_its_renewal(site: Site) ->
     site.expect_healthy()
 
 
-@release
+@soak
 @pytest.mark.parametrize("site", ["tcp", "tcp-workers"], indirect=True)
 def test_stopped_node_with_an_expired_ticket_starts_with_the_invitation_in_its_state_directory(site: Site) -> None:
     site.install(c=SHORT)
@@ -339,7 +339,7 @@ def test_stopped_node_with_an_expired_ticket_starts_with_the_invitation_in_its_s
     assert "certificate" not in site.issues("c")
 
 
-@release
+@soak
 @pytest.mark.parametrize("site", ["tcp"], indirect=True)
 def test_node_that_gossip_refuses_for_its_clock_is_reported_at_both_sides(site: Site, tmp_path: Path) -> None:
     site.install(a=YEAR, b=YEAR, c=YEAR)
@@ -351,7 +351,7 @@ def test_node_that_gossip_refuses_for_its_clock_is_reported_at_both_sides(site: 
     site.expect_healthy()
 
 
-@release
+@soak
 @pytest.mark.parametrize("site", ["tcp"], indirect=True)
 async def test_node_returns_without_a_restart_once_its_clock_is_corrected(site: Site, tmp_path: Path) -> None:
     def stall() -> None:
@@ -380,7 +380,7 @@ async def test_node_returns_without_a_restart_once_its_clock_is_corrected(site: 
         await call.expect_one_room()
 
 
-@release
+@soak
 @pytest.mark.parametrize("site", ["tcp"], indirect=True)
 def test_expired_member_of_release_0_7_gets_no_new_link_directly_or_through_a_relay(site: Site) -> None:
     if reason := missing_history():
@@ -396,7 +396,7 @@ def test_expired_member_of_release_0_7_gets_no_new_link_directly_or_through_a_re
     site.expect_healthy()
 
 
-@release
+@soak
 async def test_expired_nodes_keep_their_links_after_gossip_has_forgotten_them(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

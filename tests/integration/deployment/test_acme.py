@@ -267,7 +267,7 @@ async def test_reload_orders_at_once_within_five_failures_an_hour_and_an_outage_
     [
         "/certZ",
         *(
-            pytest.param(path, marks=pytest.mark.release)
+            pytest.param(path, marks=pytest.mark.soak)
             for path in ("/dir", "/nonce", "/sign-me-up", "/order-plz", "/authZ", "/chalZ", "/my-order", FINALIZATION)
         ),
     ],
@@ -289,7 +289,7 @@ async def test_outage_of_hours_at_any_request_ends_with_one_certificate(site, pa
     assert authority.count_certificates() == issued + 1
 
 
-@pytest.mark.parametrize("is_damaged", [False, pytest.param(True, marks=pytest.mark.release)])
+@pytest.mark.parametrize("is_damaged", [False, pytest.param(True, marks=pytest.mark.soak)])
 async def test_restart_fetches_the_certificate_of_an_interrupted_order(site, is_damaged):
     site.authority.fail("/certZ")
     issued, order_file = site.authority.count_certificates(), site.files / "order.json"
@@ -502,7 +502,7 @@ def test_workers_share_one_order_also_after_a_restart_of_the_first(tmp_path):
         node.stop()
 
 
-@pytest.mark.release
+@pytest.mark.soak
 def test_second_worker_answers_the_challenges_of_the_first_and_loads_the_renewal(tmp_path):
     port = free_port()
     with (
@@ -519,7 +519,7 @@ def test_second_worker_answers_the_challenges_of_the_first_and_loads_the_renewal
         node.stop()
 
 
-@pytest.mark.release
+@pytest.mark.soak
 @needs_tinyproxy
 async def test_requests_pass_the_proxy(site, tmp_path, monkeypatch):
     with tinyproxy(tmp_path) as proxy:
@@ -529,7 +529,7 @@ async def test_requests_pass_the_proxy(site, tmp_path, monkeypatch):
             await site.get_certificate(directory=url.replace("127.0.0.1", OUTSIDE_HOST))
 
 
-@pytest.mark.release
+@pytest.mark.soak
 @needs_hosts()
 def test_node_at_port_443_gets_its_certificate_from_another_host(tmp_path):
     network = HostNetwork()

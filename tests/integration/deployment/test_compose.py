@@ -27,7 +27,7 @@ from harness.deployment.containers import (
 )
 from harness.networks.host_network import needs_hosts
 from harness.processes.settings import SECRET
-from harness.suite.suites import for_release
+from harness.suite.suites import for_soak
 from palaver.gossip.invitation import read_invitation
 
 SERVICES: dict[str, Any] = yaml.safe_load((DEPLOY / "compose.yaml").read_text())["services"]
@@ -94,7 +94,7 @@ def test_each_node_publishes_its_media_and_turn_ports() -> None:
 
 
 @needs_hosts()
-@pytest.mark.parametrize("networks", ["IPv4+IPv6+second", *for_release("IPv6+second")])
+@pytest.mark.parametrize("networks", ["IPv4+IPv6+second", *for_soak("IPv6+second")])
 def test_services_form_a_cluster_of_three(platform: Platform, networks: str) -> None:
     nodes = bring_up(platform, networks, ADDRESS="127.0.0.1")
     for node in nodes:
@@ -106,7 +106,7 @@ def test_services_form_a_cluster_of_three(platform: Platform, networks: str) -> 
 
 
 @needs_hosts()
-@pytest.mark.release
+@pytest.mark.soak
 def test_doctor_advises_a_force_leave_that_works_in_a_container(platform: Platform) -> None:
     first, *others = bring_up(platform, "IPv4")
     stop(*others)
@@ -117,7 +117,7 @@ def test_doctor_advises_a_force_leave_that_works_in_a_container(platform: Platfo
 
 
 @needs_hosts()
-@pytest.mark.release
+@pytest.mark.soak
 def test_volumes_without_an_admin_token_get_a_random_one_and_keep_their_invitations(platform: Platform) -> None:
     token, invitation = invite(platform), (platform.containers[0].state / "invitation").read_text()
     for container in platform.containers:

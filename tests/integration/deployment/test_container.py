@@ -17,7 +17,7 @@ import trustme
 
 from harness.processes.command import clean_environ
 from harness.processes.settings import KEY_ID, SECRET
-from harness.suite.suites import for_release
+from harness.suite.suites import for_soak
 from harness.suite.waiting import TIMEOUT_SECONDS, poll_until
 
 ROOT = Path(__file__).parents[3]
@@ -65,7 +65,7 @@ def test_container_build_stages_install_the_proxy_ca_certificate_before_any_down
         assert first.startswith("RUN --mount=type=secret,id=ca ")
 
 
-@pytest.fixture(params=["TLS", *for_release("media")])
+@pytest.fixture(params=["TLS", *for_soak("media")])
 def node(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[tuple[subprocess.Popen[bytes], Health]]:
     """What the image starts, without the packages that it has not, and the command that looks after its health."""
     blocked = f"import sys\nsys.modules.update(dict.fromkeys({LEFT_OUT.split()!r}))\n"

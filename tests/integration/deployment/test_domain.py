@@ -60,7 +60,7 @@ async def test_workers_admit_only_guests_of_the_printed_command_and_tokens_of_th
     assert not (state / "devkey").exists()
 
 
-@pytest.mark.release
+@pytest.mark.soak
 async def test_tokens_and_invitations_of_one_server_work_at_a_second_machine(tmp_path: Path) -> None:
     state = tmp_path / "a/state"
     command = [sys.executable, "-m", "palaver", "serve", "--json", "--domain", DOMAIN, "--state-dir", state]

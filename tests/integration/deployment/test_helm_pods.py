@@ -101,7 +101,7 @@ def test_single_pod_is_admitted_and_ready_with_the_user_and_the_read_only_root_o
     assert read_invitation(pod.run("cat", "/var/lib/palaver/invitation").strip()).not_after > time.time() + 10 * YEAR
 
 
-@pytest.mark.release
+@pytest.mark.soak
 @pytest.mark.timeout(600)
 def test_rolling_change_of_workers_keeps_the_cluster_and_its_bans(release: Release) -> None:
     pods = release.pods
@@ -122,7 +122,7 @@ def test_rolling_change_of_workers_keeps_the_cluster_and_its_bans(release: Relea
             assert "mallory" in pod.ask("/v1/bans").text
 
 
-@pytest.mark.release
+@pytest.mark.soak
 @pytest.mark.parametrize("replicas", [3, 1], ids=["kubectl scale", "helm upgrade"])
 def test_after_zero_replicas_two_pods_have_a_majority_and_one_needs_force_leave(
     release: Release, replicas: int

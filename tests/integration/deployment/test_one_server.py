@@ -14,7 +14,7 @@ from harness.networks.host_network import HostNetwork
 from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.node.address_watcher import REFRESH_SECONDS
 
-pytestmark = [*needs_one_server(), pytest.mark.release]
+pytestmark = [*needs_one_server(), pytest.mark.soak]
 
 
 @pytest.fixture
@@ -24,6 +24,7 @@ def network() -> Iterator[HostNetwork]:
         yield network
 
 
+@pytest.mark.release
 async def test_commands_of_the_page_operate_the_service(network: HostNetwork, tmp_path: Path) -> None:
     address = network.add_secondary_address(1, is_public=True)
     async with running_server(network.command(1), tmp_path, address) as server:

@@ -202,7 +202,7 @@ async def test_people_of_a_room_arrive_at_its_owner_and_resume_after_it_is_kille
 
 
 @pytest.mark.default_timeouts
-@pytest.mark.release
+@pytest.mark.soak
 @pytest.mark.skipif(shutil.which("nginx") is None, reason="nginx is not installed")
 async def test_caller_behind_nginx_is_heard_again_after_the_media_node_froze(
     site: ProxiedCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

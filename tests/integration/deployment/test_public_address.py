@@ -21,7 +21,7 @@ from harness.rtc.media_room import subscribe_and_wait
 from harness.rtc.spanning_rooms import exchange_video, media_nodes
 from harness.rtc.video_measurements import ROOM, joined_client, send_video, without_ice_timeout
 from harness.services.coturn import coturn, fixed_user_options, needs_coturn
-from harness.suite.suites import for_release
+from harness.suite.suites import for_soak
 from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import Client, TestTone, connect
 from palaver.settings.addresses import url_host
@@ -101,7 +101,7 @@ async def test_call_from_outside_crosses_a_pipe_and_is_recorded_behind_nat(
 
 
 @needs_hosts()
-@pytest.mark.parametrize("version", [6, *for_release(4)])
+@pytest.mark.parametrize("version", [6, *for_soak(4)])
 async def test_workers_behind_nat_forward_video_from_outside(
     cluster: HostCluster, tmp_path: Path, version: int
 ) -> None:
@@ -120,7 +120,7 @@ async def test_workers_behind_nat_forward_video_from_outside(
                 node.stop()
 
 
-@pytest.mark.parametrize("workers", [1, *for_release(2)])
+@pytest.mark.parametrize("workers", [1, *for_soak(2)])
 async def test_node_without_its_public_address_exits_with_a_status_that_systemd_retries(
     tmp_path: Path, workers: int
 ) -> None:

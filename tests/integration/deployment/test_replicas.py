@@ -66,7 +66,7 @@ def use_nats(platform: Platform, variables: dict[str, str]) -> None:
     variables["PALAVER_CLUSTER__NATS"] = f"nats://{server.address}:4222"
 
 
-@pytest.mark.parametrize("medium", ["gossip", pytest.param("nats", marks=[needs_nats, pytest.mark.release])])
+@pytest.mark.parametrize("medium", ["gossip", pytest.param("nats", marks=[needs_nats, pytest.mark.soak])])
 def test_changed_secret_separates_a_replica_until_all_have_it(
     platform: Platform, replicas: list[Container], medium: str
 ) -> None:
@@ -99,7 +99,7 @@ def test_changed_secret_separates_a_replica_until_all_have_it(
     assert secret not in report + first.log.read_text()
 
 
-@pytest.mark.release
+@pytest.mark.soak
 @pytest.mark.parametrize("medium", ["gossip", pytest.param("nats", marks=needs_nats)])
 def test_replica_with_workers_and_an_empty_disk_joins_only_with_the_right_secret(
     platform: Platform, replicas: list[Container], medium: str
@@ -128,7 +128,7 @@ def test_replica_with_workers_and_an_empty_disk_joins_only_with_the_right_secret
     poll_until(lambda: not first.ask("/v1/cluster").json.get("missingVoters"))
 
 
-@pytest.mark.release
+@pytest.mark.soak
 def test_embedded_replicas_without_state_meet_in_a_named_network_when_dns_has_them(
     platform: Platform, replicas: list[Container]
 ) -> None:

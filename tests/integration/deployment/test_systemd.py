@@ -165,7 +165,7 @@ async def test_service_under_real_systemd_reads_relative_paths_and_opens_port_44
 
 @needs_hosts()
 @needs_machines()
-@pytest.mark.release
+@pytest.mark.soak
 async def test_drop_ins_of_the_manual_limit_the_port_to_loopback_and_open_the_certificate_files(tmp_path: Path) -> None:
     limit_port, share_files = re.findall(r"(?:^ {6}\S.*\n)+", (ROOT / "docs/deploying.md").read_text(), re.MULTILINE)[
         :2

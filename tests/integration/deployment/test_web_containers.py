@@ -24,7 +24,7 @@ from palaver.client import Client, RequestRefused, TestTone, connect
 from palaver.doctor.system_processes import locker_of
 
 pytestmark = needs_hosts()
-release = pytest.mark.release
+soak = pytest.mark.soak
 
 (RECIPE,) = code_blocks("docs/web-servers.md", "python", "Several containers")
 UVICORN, FORCE_LEAVE = code_blocks("docs/web-servers.md", "sh", "Several containers")
@@ -220,8 +220,8 @@ async def write_during(step, lessons: list[Lesson]) -> None:
     ("command", "replacements", "stops_first"),
     [
         pytest.param(GUNICORN, 1, False, id="gunicorn"),
-        pytest.param(UVICORN, 4, False, id="uvicorn", marks=release),
-        pytest.param(GUNICORN, 3, True, id="stop-first", marks=release),
+        pytest.param(UVICORN, 4, False, id="uvicorn", marks=soak),
+        pytest.param(GUNICORN, 3, True, id="stop-first", marks=soak),
     ],
 )
 async def test_seats_state_bans_and_majority_outlast_rolling_deployments(command, replacements, stops_first, tmp_path):
@@ -257,7 +257,7 @@ async def hear(speaker: Client, listener: Client) -> None:
             pass
 
 
-@release
+@soak
 async def test_vote_outlasts_killed_workers_and_reloads_after_which_a_new_container_still_joins(tmp_path):
     async with web_service(tmp_path, GUNICORN) as service:
         await wait_for_readiness(service.start(), "only 1 of 2 machines")
@@ -285,7 +285,7 @@ async def reload_all(service: Service) -> None:
     await service.wait_until_formed()
 
 
-@release
+@soak
 async def test_containers_without_rooms_meet_again_after_simultaneous_reloads(tmp_path):
     async with web_service(tmp_path, GUNICORN) as service:
         service.start(), service.start()
@@ -295,7 +295,7 @@ async def test_containers_without_rooms_meet_again_after_simultaneous_reloads(tm
             await check(lessons)
 
 
-@release
+@soak
 async def test_rooms_outlast_the_killed_voter_of_two_and_force_leave_admits_its_replacement(tmp_path):
     async with web_service(tmp_path, GUNICORN) as service:
         service.start(), service.start()
@@ -307,7 +307,7 @@ async def test_rooms_outlast_the_killed_voter_of_two_and_force_leave_admits_its_
             await check(lessons)
 
 
-@release
+@soak
 async def test_three_containers_replace_killed_ones_without_an_operator(tmp_path):
     async with web_service(tmp_path, GUNICORN, RECIPE.replace('machines": 2', 'machines": 3')) as service:
         originals = [service.start() for _ in range(3)]

@@ -59,7 +59,7 @@ async def test_whep_player_in_the_audience_of_a_large_room_plays_a_whip_stream_t
             assert [peer.identity for peer in host.room.peers.values()] == ["encoder"]
 
 
-@pytest.mark.parametrize("key", ["", pytest.param("secret", marks=pytest.mark.release)], ids=["plain", "encrypted"])
+@pytest.mark.parametrize("key", ["", pytest.param("secret", marks=pytest.mark.soak)], ids=["plain", "encrypted"])
 async def test_livekit_application_sees_who_chats_and_moves_a_viewer_to_the_stage_and_back(key: str) -> None:
     async with (
         running_node(doors={"livekit": True}, rooms={"listed_peers": 1}) as node,

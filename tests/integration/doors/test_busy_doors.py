@@ -63,7 +63,7 @@ async def test_livekit_client_gets_503_and_its_reason_before_its_sdk_gives_up(no
     assert (reason.status, "busy" in reason.text) == (503, True)
 
 
-@pytest.mark.release
+@pytest.mark.soak
 async def test_livekit_python_sdk_tries_four_times_and_then_names_the_cause(node):
     async with python_client() as pia, overloaded(node):
         with pytest.raises(AssertionError, match=r"503.*the server is busy"):

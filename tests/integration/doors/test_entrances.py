@@ -51,7 +51,7 @@ from harness.processes.settings import SECRET
 from harness.rtc.turn_allocation import TURN, allocated, can_allocate
 from harness.rtc.whip import FRAGMENT
 from harness.services.tls import certificate
-from harness.suite.suites import for_release
+from harness.suite.suites import for_soak
 from harness.suite.waiting import wait_until
 from palaver.doors.entrance import SocketEntrance
 from palaver.protocol.close_codes import CloseCode
@@ -77,7 +77,7 @@ def no_tracebacks(caplog: pytest.LogCaptureFixture) -> Iterator[None]:
     assert not [record.getMessage() for record in caplog.get_records("call") if record.levelno >= logging.ERROR]
 
 
-@pytest.fixture(autouse=True, params=[*for_release("plain"), "TLS"])
+@pytest.fixture(autouse=True, params=[*for_soak("plain"), "TLS"])
 def with_and_without_tls(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     if request.param == "TLS":
         for name, file in certificate(tmp_path, trustme.CA()).items():

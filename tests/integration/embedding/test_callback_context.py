@@ -17,7 +17,7 @@ TRACEPARENT = f"00-{'1' * 32}-{'2' * 16}-01"
 CALLBACKS = {"authenticate", "on_join", "on_event", "app.report"}
 
 
-@pytest.mark.parametrize("workers", [pytest.param(1, marks=pytest.mark.release), 2])
+@pytest.mark.parametrize("workers", [pytest.param(1, marks=pytest.mark.soak), 2])
 async def test_middleware_reaches_callbacks_by_the_scope_and_keeps_the_lifespans_context(workers, tmp_path):
     options = {"workers": workers, "PYTHONPATH": str(Path(__file__).parents[2])}
     async with web_server(

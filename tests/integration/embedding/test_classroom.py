@@ -44,9 +44,9 @@ async def test_no_hand_and_no_seat_is_lost_or_doubled_when_the_owner_is_killed(t
     ("kind", "options"),
     [
         ("gunicorn", ["--preload"]),
-        pytest.param("gunicorn", [], marks=pytest.mark.release),
-        pytest.param("uvicorn-worker", ["--preload"], marks=pytest.mark.release),
-        pytest.param("uvicorn-worker", [], marks=pytest.mark.release),
+        pytest.param("gunicorn", [], marks=pytest.mark.soak),
+        pytest.param("uvicorn-worker", ["--preload"], marks=pytest.mark.soak),
+        pytest.param("uvicorn-worker", [], marks=pytest.mark.soak),
     ],
 )
 async def test_no_hand_and_no_seat_is_lost_or_doubled_while_gunicorn_reloads(kind, options, tmp_path):

@@ -114,7 +114,7 @@ async def test_recipe_survives_a_restart_of_the_database_and_leaks_no_connection
             await wait_until(lambda: open_connections(postgres) == 0)
 
 
-@pytest.mark.release
+@pytest.mark.soak
 async def test_recipe_survives_a_restart_of_the_database_in_the_workers_of_a_web_server(postgres, tmp_path):
     environment = write_site(postgres, tmp_path)
     async with web_server("uvicorn", "site_apps:application", tmp_path, workers=2, **environment) as server:
@@ -125,7 +125,7 @@ async def test_recipe_survives_a_restart_of_the_database_in_the_workers_of_a_web
         assert await outcomes_after_a_restart(node, postgres) == ({"ada@example.org"}, "joined")
 
 
-@pytest.mark.release
+@pytest.mark.soak
 async def test_without_the_hook_a_restart_of_the_database_locks_everybody_out(postgres, tmp_path):
     with serving("without_hook", postgres, tmp_path) as node:
         assert await outcomes_after_a_restart(node, postgres) == ({"internal"}, "unavailable")

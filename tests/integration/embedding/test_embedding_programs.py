@@ -165,7 +165,7 @@ async def uvicorn(directory, *options, settings=None):
         await process.communicate()
 
 
-@pytest.mark.release
+@pytest.mark.soak
 async def test_sigterm_of_uvicorn_ends_the_node_with_its_closing_events(tmp_path):
     async with uvicorn(tmp_path) as server:
         _, url, token = (await server.wait_for("access")).split()
@@ -178,7 +178,7 @@ async def test_sigterm_of_uvicorn_ends_the_node_with_its_closing_events(tmp_path
         await server.wait_for("Application shutdown complete")
 
 
-@pytest.mark.release
+@pytest.mark.soak
 async def test_reload_of_uvicorn_starts_a_new_node_in_the_same_state_directory(tmp_path):
     async with uvicorn(tmp_path, "--reload", settings={"node.state_dir": "state"}) as server:
         await server.wait_for("Application startup complete")

@@ -20,7 +20,7 @@ from harness.apps.web_workers import hear
 from harness.networks.ports import free_port
 from harness.processes.settings import KEY_ID, SECRET
 from harness.rtc.media import LOOPBACK
-from harness.suite.suites import for_release
+from harness.suite.suites import for_soak
 from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.app import App, embed
 from palaver.client import connect
@@ -124,7 +124,7 @@ async def test_mounted_node_that_requires_its_ports_does_not_start_without_one(n
                 pass
 
 
-@pytest.mark.parametrize("groups", ["gateway http media turn cluster", *for_release("media", "turn")])
+@pytest.mark.parametrize("groups", ["gateway http media turn cluster", *for_soak("media", "turn")])
 async def test_mounted_node_reports_taken_ports_and_opens_them_when_they_are_free(
     groups, tmp_path, caplog, monkeypatch
 ):

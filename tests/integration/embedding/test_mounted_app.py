@@ -44,7 +44,7 @@ async def refusal_of(url, **how):
 
 
 @pytest.mark.parametrize(
-    "library", ["websockets-sansio", *(pytest.param(name, marks=pytest.mark.release) for name in ["wsproto"])]
+    "library", ["websockets-sansio", *(pytest.param(name, marks=pytest.mark.soak) for name in ["wsproto"])]
 )
 async def test_clients_of_both_encodings_exchange_messages_of_all_sizes(library):
     async with (
@@ -280,7 +280,7 @@ application = rtc.beside(get_asgi_application(), "/rtc")
 """
 
 
-@pytest.mark.release
+@pytest.mark.soak
 @pytest.mark.parametrize("server", ["uvicorn --fd {}", "gunicorn -k asgi --no-control-socket --bind fd://{}"])
 async def test_django_and_palaver_share_the_port_of_a_real_server(server, tmp_path):
     (tmp_path / "web.py").write_text(DJANGO_SITE)

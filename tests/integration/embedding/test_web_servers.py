@@ -62,7 +62,7 @@ async def visitor(server, user):
 
 @pytest.mark.parametrize(
     ("kind", "framework"),
-    [pytest.param(*row, marks=() if row in IN_CI else pytest.mark.release) for row in product(SERVERS, FRAMEWORKS)],
+    [pytest.param(*row, marks=() if row in IN_CI else pytest.mark.soak) for row in product(SERVERS, FRAMEWORKS)],
 )
 async def test_site_serves_its_page_and_a_call_and_stops_in_order(kind, framework, tmp_path):
     async with site(kind, framework, tmp_path) as server, aiohttp.ClientSession(server.url) as web:
@@ -87,7 +87,7 @@ async def test_site_serves_its_page_and_a_call_and_stops_in_order(kind, framewor
     assert (tmp_path / "ended").exists() and lock_files(tmp_path) == []
 
 
-@pytest.mark.release
+@pytest.mark.soak
 @pytest.mark.parametrize(
     ("kind", "workers", "keeps_rooms"),
     [
@@ -117,8 +117,8 @@ async def test_reload_keeps_seats_and_state_or_clients_join_again(kind, workers,
     ("kind", "framework"),
     [
         ("uvicorn", "channels"),
-        pytest.param("uvicorn-worker", "channels", marks=pytest.mark.release),
-        pytest.param("gunicorn", "channels-with-lifespan", marks=pytest.mark.release),
+        pytest.param("uvicorn-worker", "channels", marks=pytest.mark.soak),
+        pytest.param("gunicorn", "channels-with-lifespan", marks=pytest.mark.soak),
     ],
 )
 async def test_reload_keeps_seats_and_state_behind_the_login_middleware_of_channels(kind, framework, tmp_path):
@@ -139,7 +139,7 @@ async def test_reload_keeps_seats_and_state_behind_the_login_middleware_of_chann
     assert "without a drain" not in server.log and lock_files(tmp_path) == []
 
 
-@pytest.mark.release
+@pytest.mark.soak
 async def test_process_pool_keeps_no_port_from_the_next_worker_after_a_reload_or_a_kill(tmp_path):
     async def fork_in_first_worker():
         return server.first_worker() in await asyncio.gather(*(server.get("/pool") for _ in range(10)))

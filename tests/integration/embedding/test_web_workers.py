@@ -28,7 +28,7 @@ from palaver.client import RequestRefused, connect
 from palaver.errors import StartError
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
-release = pytest.mark.release
+soak = pytest.mark.soak
 
 ROOMS = [f"room-{number}" for number in range(8)]
 
@@ -98,10 +98,10 @@ def is_bound(port):
     ("kind", "options", "workers"),
     [
         ("gunicorn", ["--preload"], 2),
-        pytest.param("gunicorn", [], 1, marks=release),
-        pytest.param("uvicorn-worker", [], 4, marks=release),
-        pytest.param("uvicorn-worker", ["--preload"], 1, marks=release),
-        pytest.param("uvicorn", [], 2, marks=release),
+        pytest.param("gunicorn", [], 1, marks=soak),
+        pytest.param("uvicorn-worker", [], 4, marks=soak),
+        pytest.param("uvicorn-worker", ["--preload"], 1, marks=soak),
+        pytest.param("uvicorn", [], 2, marks=soak),
     ],
 )
 async def test_rooms_seats_and_ports_outlast_a_reload(kind, options, workers, tmp_path):
@@ -125,7 +125,7 @@ async def test_rooms_seats_and_ports_outlast_a_reload(kind, options, workers, tm
     assert lock_files(tmp_path) == []
 
 
-@release
+@soak
 @pytest.mark.parametrize(("kind", "options"), [("gunicorn", ["--preload"]), ("uvicorn", [])])
 async def test_rooms_outlast_a_killed_worker_and_new_rooms_open_after_most_are_killed(kind, options, tmp_path):
     async with site(kind, tmp_path, *options, workers=3) as server:
@@ -143,7 +143,7 @@ async def test_rooms_outlast_a_killed_worker_and_new_rooms_open_after_most_are_k
         assert len(lock_files(tmp_path)) <= 3 + 2  # one for each worker, "first" and "turn"
 
 
-@release
+@soak
 @pytest.mark.parametrize(
     ("kind", "option"), [("uvicorn-worker", "--max-requests"), ("uvicorn", "--limit-max-requests")]
 )
@@ -162,7 +162,7 @@ async def test_rooms_outlast_workers_that_reach_max_requests_together(kind, opti
         await lessons.check_survival()
 
 
-@release
+@soak
 async def test_worker_whose_only_seed_never_answers_owns_rooms_and_is_joined_by_the_next_worker(tmp_path):
     async with site("gunicorn", tmp_path, "--preload", workers=1) as server:
         os.kill(*(frozen := server.workers()), signal.SIGSTOP)
@@ -176,7 +176,7 @@ async def test_worker_whose_only_seed_never_answers_owns_rooms_and_is_joined_by_
             await lessons.check_survival()
 
 
-@release
+@soak
 async def test_undelivered_events_of_former_workers_arrive_after_a_restart(tmp_path):
     settings, events = NO_MEDIA | {"node.state_dir": "state"}, tmp_path / "events/finished"
     async with site("gunicorn", tmp_path, "--preload", workers=2, settings=settings, EVENTS=str(events)) as server:
@@ -189,7 +189,7 @@ async def test_undelivered_events_of_former_workers_arrive_after_a_restart(tmp_p
         await wait_until(lambda: events.exists() and set(events.read_text().split()) == set(ROOMS))
 
 
-@release
+@soak
 async def test_token_is_valid_after_the_only_worker_was_killed_but_not_at_another_server(tmp_path):
     async with site("gunicorn", tmp_path, workers=1) as server, site("gunicorn", tmp_path, workers=1) as other:
         token = (await server.get("/access", user="ada", room="room"))["token"]
@@ -203,7 +203,7 @@ async def test_token_is_valid_after_the_only_worker_was_killed_but_not_at_anothe
                 await client.join("room")
 
 
-@release
+@soak
 async def test_bans_and_prepared_rooms_outlast_reloads_restarts_and_a_killed_master(tmp_path):
     settings = NO_MEDIA | {"node.state_dir": str(tmp_path / "state"), "gateway.port": free_port()}
 
@@ -231,7 +231,7 @@ async def test_bans_and_prepared_rooms_outlast_reloads_restarts_and_a_killed_mas
     assert lock_files(tmp_path) == []
 
 
-@release
+@soak
 async def test_second_web_server_gets_the_ports_only_after_the_first_has_ended(tmp_path):
     ports = {"gateway.port": free_port(), "http.port": free_port()}
     options = {"workers": 2, "settings": NO_MEDIA | ports}
@@ -252,7 +252,7 @@ async def test_second_web_server_gets_the_ports_only_after_the_first_has_ended(t
 
 @pytest.mark.parametrize(
     ("workers", "require_ports"),
-    [(1, True), pytest.param(2, True, marks=release), pytest.param(1, False, marks=release)],
+    [(1, True), pytest.param(2, True, marks=soak), pytest.param(1, False, marks=soak)],
 )
 async def test_site_falls_back_to_a_second_media_port_only_with_require_ports(workers, require_ports, tmp_path):
     settings = {"media.addresses": LOOPBACK, "media.port": free_port()}
@@ -279,7 +279,7 @@ def when_ready(server):
 """
 
 
-@release
+@soak
 @pytest.mark.parametrize("event", ["stop", "end of the worker", "reload"])
 async def test_other_child_of_the_master_is_not_taken_for_a_new_worker(event, tmp_path):
     (tmp_path / "gunicorn.conf.py").write_text(HELPER_PROCESS)
@@ -292,7 +292,7 @@ async def test_other_child_of_the_master_is_not_taken_for_a_new_worker(event, tm
         assert ("keeps its rooms" in server.log) == (event == "reload")
 
 
-@release
+@soak
 async def test_second_web_server_does_not_get_the_state_directory(tmp_path):
     settings = NO_MEDIA | {"node.state_dir": "state"}
     async with site("gunicorn", tmp_path, workers=1, settings=settings) as server:
@@ -301,7 +301,7 @@ async def test_second_web_server_does_not_get_the_state_directory(tmp_path):
             assert await other.wait_for_exit() == 3 and "already uses" in other.log
 
 
-@release
+@soak
 async def test_another_worker_opens_the_turn_port_after_a_reload_and_a_kill(tmp_path):
     settings = {"turn.enabled": True, "turn.port": (port := free_port())}
     async with site("gunicorn", tmp_path, "--preload", workers=2, settings=settings) as server:
@@ -322,7 +322,7 @@ async def test_another_worker_opens_the_turn_port_after_a_reload_and_a_kill(tmp_
         assert "Traceback" not in server.log
 
 
-@release
+@soak
 async def test_worker_in_a_configured_cluster_waits_for_its_predecessor_and_refuses_a_second_worker(tmp_path):
     cluster = NO_MEDIA | {"cluster.enabled": True, "auth.keys": {KEY_ID: SECRET}, "node.state_dir": "state"}
     settings = cluster | {"cluster.port": free_port(), "gateway.port": free_port()}

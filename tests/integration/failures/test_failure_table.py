@@ -45,7 +45,7 @@ CASES = [
         roles,
         failure,
         id=f"{failure} of {'+'.join(roles)}".replace(" ", "_"),
-        marks=() if (roles, failure) in IN_CI else pytest.mark.release,
+        marks=() if (roles, failure) in IN_CI else pytest.mark.soak,
     )
     for roles, failure in OUTCOMES
 ]
@@ -89,7 +89,7 @@ async def test_clients_outlast_their_first_token_and_certificate_and_can_still_r
         await call.assert_outcomes(OUTCOMES[(HOME,), KILL])
 
 
-@pytest.mark.release
+@pytest.mark.soak
 @needs_chromium
 async def test_livekit_client_in_a_browser_keeps_its_session_when_the_owner_loses_power(tmp_path: Path) -> None:
     async with mixed_call(tmp_path, [OWNER]) as (call, owner):
@@ -98,7 +98,7 @@ async def test_livekit_client_in_a_browser_keeps_its_session_when_the_owner_lose
         await call.assert_outcomes(OUTCOMES[(OWNER,), POWER_LOSS])
 
 
-@pytest.mark.release
+@pytest.mark.soak
 @needs_chromium
 async def test_all_clients_have_media_again_after_each_step_of_a_rolling_restart(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch

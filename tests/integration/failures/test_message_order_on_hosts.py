@@ -52,7 +52,7 @@ class Device:
         return texts()
 
 
-@pytest.mark.parametrize("partition", ["refuse", pytest.param("serve", marks=pytest.mark.release)])
+@pytest.mark.parametrize("partition", ["refuse", pytest.param("serve", marks=pytest.mark.soak)])
 async def test_messages_keep_their_order_or_are_marked_as_late(tmp_path: Path, partition: Partition) -> None:
     scenario, history = Scenario(0, 3, partition, ()), History(ROOM)
     async with host_testbed(tmp_path, scenario) as testbed, node_process() as javascript, AsyncExitStack() as stack:

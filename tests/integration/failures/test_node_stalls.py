@@ -158,7 +158,7 @@ async def test_two_second_event_loop_stall_disconnects_no_client(tmp_path: Path)
                 await one.close()
 
 
-@pytest.mark.release  # test_feedback_loops.py has a rush, and test_bench.py a storm of real joins
+@pytest.mark.soak  # test_feedback_loops.py has a rush, and test_bench.py a storm of real joins
 async def test_reconnect_storm_after_a_restart_admits_all_clients(tmp_path: Path) -> None:
     """Each connects, joins, and is answered: nobody is refused, nobody waits in vain, no error is logged."""
     # One process plays all the clients, from one address: it may be slower than each of them would be.

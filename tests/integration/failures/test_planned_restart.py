@@ -23,7 +23,7 @@ from harness.processes.formation import wait_until_formed
 from harness.processes.node import RunningNode, running_node
 from harness.processes.process import NodeProcess, serving_process
 from harness.processes.settings import KEY_ID, SECRET
-from harness.suite.suites import for_release
+from harness.suite.suites import for_soak
 from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from integration.failures.test_room_end_after_crash import member
 from palaver.client import TestTone, connect
@@ -89,7 +89,7 @@ async def test_our_client_and_livekits_return_to_their_locked_call(
             await otto.leave()
 
 
-@pytest.mark.parametrize("workers", [(2, 1), *for_release((1, 1), (3, 2))], ids=str)
+@pytest.mark.parametrize("workers", [(2, 1), *for_soak((1, 1), (3, 2))], ids=str)
 async def test_sigterm_ends_each_room_once_and_any_number_of_workers_reopens_it(
     tmp_path: Path, workers: tuple[int, int]
 ) -> None:
@@ -117,7 +117,7 @@ async def test_sigterm_ends_each_room_once_and_any_number_of_workers_reopens_it(
         assert closing_events(receiver.taken) == {"participant_left": 12, "track_unpublished": 4, "room_finished": 8}
 
 
-@pytest.mark.parametrize("stops", [("abc",), *for_release(("a", "b", "c"), ("bc", "a"))], ids="-".join)
+@pytest.mark.parametrize("stops", [("abc",), *for_soak(("a", "b", "c"), ("bc", "a"))], ids="-".join)
 async def test_first_node_of_a_restarted_cluster_has_the_rules_of_all_rooms(
     tmp_path: Path, stops: tuple[str, ...]
 ) -> None:

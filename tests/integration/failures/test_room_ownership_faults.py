@@ -17,7 +17,7 @@ from harness.clients.operator import ADMIN_TOKEN, ask
 from harness.clients.raw_client import connected_client
 from harness.processes.cluster import ClusterNode, process_cluster
 from harness.rtc.video_measurements import ROOM, joined_client
-from harness.services.nats import also_over_nats_for_release, nats_server, needs_nats
+from harness.services.nats import also_over_nats_for_soak, nats_server, needs_nats
 from harness.suite.waiting import TIMEOUT_SECONDS, poll_until, wait_until
 from palaver.client import Event, RequestRefused, connect
 from palaver.cluster import ClusterMember
@@ -27,7 +27,7 @@ ADMIN_HEADERS = {"Authorization": f"Bearer {ADMIN_TOKEN}", "Content-Type": "appl
 
 
 @pytest.mark.default_timeouts
-@also_over_nats_for_release
+@also_over_nats_for_soak
 async def test_partitioned_minority_node_refuses_joins_with_retry_elsewhere(
     tmp_path: Path, transport: tuple[str, ...]
 ) -> None:
@@ -57,7 +57,7 @@ def ready(node: ClusterNode) -> bool:
 
 
 @pytest.mark.default_timeouts
-@also_over_nats_for_release
+@also_over_nats_for_soak
 async def test_requests_queued_at_a_stalled_owner_undo_neither_a_later_ban_nor_a_later_lock(
     tmp_path: Path,
     transport: tuple[str, ...],
@@ -87,7 +87,7 @@ async def test_requests_queued_at_a_stalled_owner_undo_neither_a_later_ban_nor_a
 
 
 @pytest.mark.default_timeouts
-@pytest.mark.parametrize("transport", ["tcp", pytest.param("nats", marks=[needs_nats, pytest.mark.release])])
+@pytest.mark.parametrize("transport", ["tcp", pytest.param("nats", marks=[needs_nats, pytest.mark.soak])])
 async def test_stalled_owner_keeps_its_room_within_a_raised_link_timeout(tmp_path: Path, transport: str) -> None:
     with ExitStack() as stack:
         over_nats = transport == "nats"

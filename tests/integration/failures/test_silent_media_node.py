@@ -37,7 +37,7 @@ async def test_python_clients_that_only_send_or_only_receive_get_another_media_n
         await sink.wait_for_frames(30)
 
 
-@pytest.mark.release  # waits for connections that never come up
+@pytest.mark.soak  # waits for connections that never come up
 async def test_newcomers_leave_an_unreachable_node_and_the_operator_is_told(tmp_path: Path) -> None:
     async with (
         room_on_hosts(tmp_path) as room,
@@ -52,7 +52,7 @@ async def test_newcomers_leave_an_unreachable_node_and_the_operator_is_told(tmp_
         assert await asyncio.to_thread(moves, room.cluster, room.owner) == 3
 
 
-@pytest.mark.release
+@pytest.mark.soak
 async def test_client_moves_alone_and_is_still_seen_at_its_former_node(tmp_path: Path) -> None:
     async with (
         room_on_hosts(tmp_path) as room,
@@ -68,7 +68,7 @@ async def test_client_moves_alone_and_is_still_seen_at_its_former_node(tmp_path:
         assert bob.media._transports == connections
 
 
-@pytest.mark.release  # waits for ICE to fail
+@pytest.mark.soak  # waits for ICE to fail
 @pytest.mark.parametrize("is_newcomer", [False, True])
 async def test_livekit_client_joins_again_at_another_media_node(tmp_path: Path, is_newcomer: bool) -> None:
     async with (

@@ -105,7 +105,7 @@ async def test_gateway_and_side_port_send_the_same_files_and_headers(tmp_path):
             await anna.call("join", room="garden", token=node.token("anna"))
 
 
-@pytest.mark.release
+@pytest.mark.soak
 async def test_page_from_any_port_of_the_workers_may_connect_to_every_worker(tmp_path):
     with serving_process(tmp_path, "", "--workers", "2", "--set", "http.demo=true") as node:
         for url in (node.url, *(worker["ownGateway"] for worker in node.where["workers"])):

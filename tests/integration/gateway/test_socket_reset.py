@@ -12,7 +12,7 @@ import trustme
 
 from harness.processes.cluster import open_room_at, process_cluster
 from harness.processes.node import running_node
-from harness.services.nats import also_over_nats_for_release
+from harness.services.nats import also_over_nats_for_soak
 from harness.services.tls import trusting
 from harness.simulation.clock import Clock
 from harness.suite.waiting import wait_until
@@ -112,8 +112,8 @@ async def test_client_resumes_without_a_new_tls_handshake_and_sends_its_message_
 
 
 @pytest.mark.default_timeouts
-@pytest.mark.release
-@also_over_nats_for_release
+@pytest.mark.soak
+@also_over_nats_for_soak
 async def test_clients_of_other_nodes_keep_their_sockets_when_the_owner_freezes(
     tmp_path: Path, transport: tuple[str, ...]
 ) -> None:

@@ -41,7 +41,7 @@ VOICE_SETTINGS = (
 TONE = {"agents": [{"agentName": "tone", "metadata": "hello"}]}
 
 
-@pytest.mark.release
+@pytest.mark.soak
 @pytest.mark.default_timeouts
 @pytest.mark.timeout(1200)  # the first run installs the SDK
 async def test_livekit_voice_agent_keeps_its_conversation_through_failures_of_workers_and_nodes(tmp_path: Path) -> None:

@@ -14,7 +14,7 @@ from harness.processes.settings import KEY_ID, SECRET
 from harness.releases.earlier_release import RELEASE_0_7, earlier_python, missing_history
 from harness.suite.waiting import wait_until
 
-pytestmark = pytest.mark.release
+pytestmark = pytest.mark.soak
 
 
 def flags(folder: Path) -> tuple[str, ...]:

@@ -20,7 +20,7 @@ from harness.programs.go import go_program
 from harness.rtc.encoder import encoder
 from harness.rtc.video_measurements import NATIVE, joined_client
 from harness.rtc.whip import endpoint_url
-from harness.suite.suites import for_release
+from harness.suite.suites import for_soak
 from harness.suite.waiting import wait_until
 from palaver.auth.tokens import mint
 from palaver.client import Client
@@ -51,7 +51,7 @@ async def gus(program: list[Path], request: pytest.FixtureRequest) -> AsyncItera
 
 
 two_connections_in_ci = pytest.mark.parametrize(
-    "gus", [True, *for_release(False)], ids=["two connections", "one connection"], indirect=True
+    "gus", [True, *for_soak(False)], ids=["two connections", "one connection"], indirect=True
 )
 
 
@@ -97,7 +97,7 @@ async def test_livekit_go_sdk_receives_another_codec_in_a_section_that_was_unuse
                 await gus.until(lambda state, kind=kind: f"ended lena {kind}" in state["log"], f"has lost the {kind}")
 
 
-@pytest.mark.release
+@pytest.mark.soak
 async def test_livekit_go_sdk_receives_four_h264_cameras_that_declare_no_codec(
     program: list[Path], tmp_path: Path
 ) -> None:
@@ -168,7 +168,7 @@ async def test_simulcast_camera_of_the_livekit_go_sdk_keeps_its_layers_after_a_s
         await lena.sees_height("gus", 90)
 
 
-@pytest.mark.release  # test_livekit_python.py has the same scenario
+@pytest.mark.soak  # test_livekit_python.py has the same scenario
 async def test_livekit_go_sdk_follows_a_move_to_another_room_with_its_tracks(
     node: RunningNode, program: list[Path]
 ) -> None:
@@ -242,7 +242,7 @@ async def test_livekit_go_sdk_gets_data_channels_on_its_primary_connection(
         assert primary.connection.data_channels.keys() == {"_reliable", "_lossy", "_data_track"}
 
 
-@pytest.mark.release  # compiles a second SDK
+@pytest.mark.soak  # compiles a second SDK
 @pytest.mark.parametrize("has_track", [False, True], ids=["silent room", "room with a track"])
 async def test_livekit_go_sdk_without_fast_publish_receives_messages_before_it_has_sent_any(
     tmp_path: Path, has_track: bool
@@ -295,7 +295,7 @@ async def test_audio_track_in_the_join_request_of_the_livekit_go_sdk_reaches_a_s
         await lena.hears("gus")
 
 
-@pytest.mark.release
+@pytest.mark.soak
 async def test_livekit_go_sdk_renegotiates_with_a_dedicated_media_node_after_the_rooms_owner_was_killed(
     tmp_path: Path, gus: LiveKitClient
 ) -> None:

@@ -319,7 +319,7 @@ async def test_livekit_agent_job_fails_if_the_room_refuses_the_chosen_profile(
 
 
 BESIDE_0_7 = [
-    pytest.mark.release,
+    pytest.mark.soak,
     pytest.mark.default_timeouts,
     pytest.mark.skipif(bool(missing_history()), reason=missing_history() or ""),
 ]

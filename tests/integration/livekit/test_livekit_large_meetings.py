@@ -15,7 +15,7 @@ from harness.livekit.raw_client import joined, receive
 from harness.processes.node import running_node
 from harness.rtc.scripted_calls import LiveKitCaller, ScriptedCall, scripted_call
 from harness.rtc.spanning_rooms import ROOM, room_in_regions
-from harness.suite.suites import for_release
+from harness.suite.suites import for_soak
 from harness.suite.waiting import wait_until
 from palaver.doors.client import InProcessClient, RequestRefused
 from palaver.doors.livekit.media_sections import parse_sdp
@@ -73,7 +73,7 @@ async def test_consumers_start_even_if_the_first_request_to_resume_them_is_refus
         assert not refusals
 
 
-@pytest.mark.parametrize("has_subscriber", [False, *for_release(True)], ids=["one connection", "two connections"])
+@pytest.mark.parametrize("has_subscriber", [False, *for_soak(True)], ids=["one connection", "two connections"])
 async def test_livekit_client_receives_a_meeting_of_100_and_each_later_track(has_subscriber: bool) -> None:
     async with (
         running_node(**NODE) as node,
@@ -89,7 +89,7 @@ async def test_livekit_client_receives_a_meeting_of_100_and_each_later_track(has
         assert not caller.omitted
 
 
-@pytest.mark.release
+@pytest.mark.soak
 async def test_livekit_client_receives_a_meeting_of_100_whose_owner_is_another_node(tmp_path: Path) -> None:
     async with room_in_regions(tmp_path, "ab", "--set", "doors.livekit=true") as cluster:
         owner, home = (cluster.nodes[name].running.url for name in "ab")
@@ -98,7 +98,7 @@ async def test_livekit_client_receives_a_meeting_of_100_whose_owner_is_another_n
             await caller.wait_for_tracks(all_sids(99))
 
 
-@pytest.mark.release  # the following tests reach lowered limits with fewer publishers
+@pytest.mark.soak  # the following tests reach lowered limits with fewer publishers
 @both_modes
 async def test_livekit_client_beyond_the_limit_of_sections_gets_all_audio_and_is_told_of_each_missing_video(
     has_subscriber: bool, caplog: pytest.LogCaptureFixture

@@ -145,7 +145,7 @@ async def test_call_with_both_kinds_of_clients_survives_the_loss_of_its_owner(tm
 
 
 @pytest.mark.parametrize("room", [ROOM, "\U00020000" * 64], ids=["mixed", "four-byte letters"])
-@pytest.mark.release  # the replay of LiveKit Meet records a room with a long name, too
+@pytest.mark.soak  # the replay of LiveKit Meet records a room with a long name, too
 async def test_egress_records_the_room(tmp_path: Path, room: str) -> None:
     async with (
         running_node(doors=DOORS, recording={"folder": str(tmp_path)}) as node,

@@ -14,7 +14,7 @@ from livekit.protocol.room import CreateRoomRequest, ListRoomsRequest, ListRooms
 from harness.livekit.server_api import call_api, server_token, two_nodes
 from harness.processes.cluster import open_room_at, process_cluster
 from harness.processes.node import RunningNode
-from harness.suite.suites import for_release
+from harness.suite.suites import for_soak
 from harness.suite.waiting import poll_until
 from palaver.admin import open_rooms
 from palaver.admin.requests import AdminRequest, decode_response
@@ -82,7 +82,7 @@ async def test_lists_fail_while_an_owner_does_not_answer(pair: Pair, monkeypatch
     assert (await call_api(pair.asked, pair.token, "ListEgress", ListEgressRequest())).code == "unavailable"
 
 
-@pytest.mark.release
+@pytest.mark.soak
 def test_lists_work_again_once_the_majority_has_given_up_a_killed_node(tmp_path: Path) -> None:
     token = server_token(roomList=True, roomRecord=True)
     with process_cluster(tmp_path, "abc", "--set", "doors.livekit=true") as cluster:
@@ -92,7 +92,7 @@ def test_lists_work_again_once_the_majority_has_given_up_a_killed_node(tmp_path:
         assert asyncio.run(call_api(node, token, "ListEgress", ListEgressRequest())).code == "ok"
 
 
-@pytest.mark.parametrize("partition", ["serve", *for_release("refuse")])
+@pytest.mark.parametrize("partition", ["serve", *for_soak("refuse")])
 def test_lists_omit_the_killed_voter_of_two_machines_only_if_its_rooms_were_taken_over(
     tmp_path: Path, partition: str
 ) -> None:

@@ -65,7 +65,7 @@ async def test_webhook_receivers_of_the_livekit_sdks_accept_all_events(sdk: str)
     assert (left["state"], left["disconnectReason"]) == ("DISCONNECTED", "CLIENT_INITIATED")
 
 
-@pytest.mark.release
+@pytest.mark.soak
 @pytest.mark.parametrize("fault", ["SIGTERM", "SIGKILL"])
 @pytest.mark.parametrize("entrance", ["b", "a"])
 async def test_livekit_webhooks_name_the_loss_of_a_media_node_as_the_reason_of_a_leave(
@@ -100,7 +100,7 @@ def node_with_receiver(receiver, **webhooks):
 
 @pytest.mark.parametrize(
     ("status", "settings"),
-    [(422, {}), pytest.param(500, {}, marks=pytest.mark.release), (422, {"format": "palaver", "refused": "skip"})],
+    [(422, {}), pytest.param(500, {}, marks=pytest.mark.soak), (422, {"format": "palaver", "refused": "skip"})],
 )
 async def test_receiver_that_refuses_one_webhook_gets_the_others(status, settings) -> None:
     async with webhook_receiver() as receiver, node_with_receiver(receiver, **settings) as node:

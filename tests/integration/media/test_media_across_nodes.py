@@ -109,7 +109,7 @@ async def check_livekit_call(sender: LiveKitClient, name: str, receiver: LiveKit
 
 
 @pytest.mark.measured_gaps
-@pytest.mark.release
+@pytest.mark.soak
 async def test_livekit_clients_at_two_nodes_continue_after_one_media_node_was_killed(tmp_path: Path) -> None:
     async with (
         room_in_regions(tmp_path, "abc", "--set", "doors.livekit=true") as cluster,
@@ -149,7 +149,7 @@ async def wait_for_stream(*players: Player) -> None:
         await wait_for_sound(watching.audio)
 
 
-@pytest.mark.release
+@pytest.mark.soak
 @pytest.mark.measured_gaps
 @without_congestion
 async def test_whep_players_survive_the_loss_of_an_unrelated_node_and_of_the_node_of_the_whip_encoder(
@@ -192,7 +192,7 @@ async def test_whep_players_survive_the_loss_of_an_unrelated_node_and_of_the_nod
             assert await media_nodes(a) == {"viewer-a": "a", "stage": "c", "viewer-c": "c"}
 
 
-@pytest.mark.release
+@pytest.mark.soak
 @pytest.mark.measured_gaps
 async def test_recording_includes_tracks_from_other_media_nodes_and_survives_the_loss_of_one(tmp_path: Path) -> None:
     folder = tmp_path / "calls"

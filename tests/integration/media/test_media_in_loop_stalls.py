@@ -21,7 +21,7 @@ from harness.suite.waiting import wait_until
 from palaver.client import Client
 from palaver.rtc.patterns import TestTone
 
-pytestmark = [pytest.mark.release, pytest.mark.default_timeouts]
+pytestmark = [pytest.mark.soak, pytest.mark.default_timeouts]
 
 FRAMES_PER_SECOND = 50
 

@@ -21,7 +21,7 @@ from harness.rtc.media import (
     send_video,
     wait_until_connected,
 )
-from harness.suite.suites import for_release
+from harness.suite.suites import for_soak
 from harness.suite.waiting import wait_until
 from palaver.media.embedded import EmbeddedMediaNode
 from palaver.rtc import peer_connection
@@ -29,7 +29,7 @@ from palaver.rtc.patterns import TestPicture, TestTone, read_number
 from palaver.signaling.ports import BadSdp, Candidate, MediaUnavailable, Restart, SdpWithConsumerMids, SfuTransportId
 
 
-@pytest.fixture(autouse=True, params=["aiortc", "native", *for_release("far native")])
+@pytest.fixture(autouse=True, params=["aiortc", "native", *for_soak("far native")])
 def engine(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(media, "ENGINE", request.param)
 
@@ -330,7 +330,7 @@ async def test_messages_go_through_data_channels_in_both_directions() -> None:
         await wait_until(lambda: ("alice", "notes", False) in states.channels, "its end is told")
 
 
-@pytest.mark.parametrize("engine", ["native", *for_release("far native")], indirect=True)
+@pytest.mark.parametrize("engine", ["native", *for_soak("far native")], indirect=True)
 async def test_file_sent_over_a_data_channel_reaches_a_slow_receiver_completely() -> None:
     states = RecordedMediaEvents()
     async with connected_peers("alice", "bob", states=states) as (node, (alice, bob)):

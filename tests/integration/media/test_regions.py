@@ -9,14 +9,14 @@ from pathlib import Path
 from harness.processes.cluster import process_cluster
 from harness.rtc.video_measurements import NATIVE
 from harness.rtc.whip import ENCODER, ask, endpoint_url
-from harness.services.nats import also_over_nats_for_release
+from harness.services.nats import also_over_nats_for_soak
 from harness.suite.waiting import poll_until, wait_until
 from palaver.client import connect
 
 LOCATIONS = {"a": ("eu", "1"), "b": ("eu", "2"), "c": ("us", "1")}
 
 
-@also_over_nats_for_release
+@also_over_nats_for_soak
 async def test_rooms_open_in_the_region_of_their_client_and_survive_the_loss_of_a_zone(
     tmp_path: Path, transport: tuple[str, ...]
 ) -> None:

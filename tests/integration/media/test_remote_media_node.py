@@ -29,14 +29,14 @@ from harness.rtc.video_measurements import (
     send_video,
     without_ice_timeout,
 )
-from harness.services.nats import also_over_nats_for_release
+from harness.services.nats import also_over_nats_for_soak
 from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import Event, connect
 from palaver.rtc.patterns import TestPicture
 
 
 @pytest.mark.measured_gaps
-@also_over_nats_for_release
+@also_over_nats_for_soak
 async def test_killing_the_room_owner_node_causes_no_video_loss_at_a_separate_media_node(
     tmp_path: Path, transport: tuple[str, ...]
 ) -> None:
@@ -89,9 +89,9 @@ async def test_data_channels_continue_after_the_room_owner_node_was_killed(tmp_p
             await send_by_data_channel("after")
 
 
-@pytest.mark.release  # test_media_across_nodes.py kills a media node
+@pytest.mark.soak  # test_media_across_nodes.py kills a media node
 @without_ice_timeout
-@also_over_nats_for_release
+@also_over_nats_for_soak
 async def test_a_killed_media_node_is_replaced_without_an_ice_timeout(
     tmp_path: Path, transport: tuple[str, ...]
 ) -> None:
@@ -108,7 +108,7 @@ async def test_a_killed_media_node_is_replaced_without_an_ice_timeout(
         assert await asyncio.to_thread(media_node_of, owner) != one.name
 
 
-@pytest.mark.release  # the same as for the room's owner
+@pytest.mark.soak  # the same as for the room's owner
 @pytest.mark.measured_gaps
 async def test_killing_the_signaling_node_of_a_client_causes_no_video_loss_at_a_separate_media_node(
     tmp_path: Path,
@@ -128,7 +128,7 @@ async def test_killing_the_signaling_node_of_a_client_causes_no_video_loss_at_a_
         assert await asyncio.to_thread(media_node_of, owner) == one.name
 
 
-@pytest.mark.release
+@pytest.mark.soak
 @without_ice_timeout
 async def test_signaling_only_nodes_fail_over_between_media_nodes(tmp_path: Path) -> None:
     async with call_over_media_servers(tmp_path) as (cluster, owner, sink):

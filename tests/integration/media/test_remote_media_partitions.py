@@ -34,7 +34,7 @@ async def test_partition_between_room_owner_node_and_media_node_loses_no_video_f
         await send_video(bob, alice)  # the third node passes the owner's orders on
 
 
-@pytest.mark.release  # test_remote_media_machine.py cuts off nodes, and the test above has a real partition
+@pytest.mark.soak  # test_remote_media_machine.py cuts off nodes, and the test above has a real partition
 @without_ice_timeout
 async def test_video_continues_on_both_sides_of_a_partition_and_after_it(tmp_path: Path) -> None:
     async with room_on_hosts(tmp_path) as room, calls_on_both_sides(room) as (sinks, alice, dave):

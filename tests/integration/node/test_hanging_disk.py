@@ -17,7 +17,7 @@ from harness.processes.failing_disk import FailingDisk
 from harness.processes.node import running_node
 from harness.processes.process import serving_process, write_settings
 from harness.processes.real_disk import lost_mount
-from harness.suite.suites import for_release
+from harness.suite.suites import for_soak
 from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import connect
 from palaver.node.state_lock import StateLock
@@ -47,7 +47,7 @@ def names(output, path):
     return any(str(path) in line and HANG in line for line in output.splitlines())
 
 
-@pytest.mark.parametrize("flags", [CLUSTER, *for_release(())], ids=["cluster", "alone"])
+@pytest.mark.parametrize("flags", [CLUSTER, *for_soak(())], ids=["cluster", "alone"])
 async def test_node_serves_refuses_changes_and_stops_while_all_its_disks_hang(tmp_path, failing_disk_library, flags):
     state, folder = tmp_path / "state", tmp_path / "recordings"
     disk = FailingDisk.make(failing_disk_library, state, tmp_path / "disk")
@@ -89,7 +89,7 @@ async def test_node_of_a_program_keeps_its_directory_locked_until_an_abandoned_w
     await wait_until(lambda: not lock.is_held)
 
 
-@pytest.mark.parametrize("flags", for_release(CLUSTER, ("--workers", "2")), ids=" ".join)
+@pytest.mark.parametrize("flags", for_soak(CLUSTER, ("--workers", "2")), ids=" ".join)
 def test_stop_ends_if_it_is_the_first_to_meet_the_hang(tmp_path, failing_disk_library, flags):
     disk = FailingDisk.make(failing_disk_library, tmp_path / "state", tmp_path / "disk")
     with serving_process(tmp_path, ADMIN_SETTINGS, *flags, **disk.environ) as node:
@@ -104,7 +104,7 @@ def test_stop_ends_if_it_is_the_first_to_meet_the_hang(tmp_path, failing_disk_li
     [
         "members",
         "serve --config {lost}/palaver.toml",
-        *for_release(
+        *for_soak(
             "serve --config {config}",
             "serve --domain localhost.example",
             "dev",
@@ -132,7 +132,7 @@ def test_command_names_a_lost_mount_and_ends(tmp_path, command):
     "command",
     [
         "doctor --config {config} --set gateway.port=0 --set http.port=0",
-        *for_release("cluster init", "dev", "serve --config {config}", "serve --config {config} --workers 2"),
+        *for_soak("cluster init", "dev", "serve --config {config}", "serve --config {config} --workers 2"),
     ],
 )
 def test_command_names_a_sync_that_hangs_and_ends(tmp_path, failing_disk_library, command):

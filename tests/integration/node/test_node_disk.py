@@ -19,7 +19,7 @@ import pytest
 from harness.clients.operator import ADMIN_SETTINGS, Operator, operator_of
 from harness.processes.failing_disk import FailingDisk
 from harness.processes.process import NodeProcess, serving_process, write_settings
-from harness.suite.suites import for_release
+from harness.suite.suites import for_soak
 from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import Client, connect
 from palaver.errors import StartError
@@ -172,7 +172,7 @@ def ruling(number: int) -> BanRecord:
     )
 
 
-@pytest.mark.parametrize("stride", [7, *for_release(1)])
+@pytest.mark.parametrize("stride", [7, *for_soak(1)])
 def test_flipped_bit_in_the_ban_database_is_detected_or_harmless(tmp_path: Path, stride: int) -> None:
     """One bit in every byte that matters: the file is refused, or says what it said. No ban is altered or lost."""
     path = tmp_path / "rulings.sqlite"

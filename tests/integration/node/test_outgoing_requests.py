@@ -99,7 +99,7 @@ def flags(settings: dict[str, str]) -> list[str]:
 
 
 @pytest.mark.parametrize(
-    ("scheme", "variable"), [pytest.param("http", "http_proxy", marks=pytest.mark.release), ("https", "HTTPS_PROXY")]
+    ("scheme", "variable"), [pytest.param("http", "http_proxy", marks=pytest.mark.soak), ("https", "HTTPS_PROXY")]
 )
 async def test_all_outgoing_requests_of_a_node_use_the_http_proxy_and_keep_their_credentials(
     proxy: Tinyproxy, authority: trustme.CA, tmp_path: Path, scheme: str, variable: str

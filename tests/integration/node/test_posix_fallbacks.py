@@ -43,7 +43,7 @@ def test_native_core_opens_no_eventfd_with_the_fallbacks_selected() -> None:
         pytest.param(
             (FAILOVER, "unit/core", "-k", "not mypy"),  # on Linux, mypy itself needs os.sched_getaffinity
             id="a failover and the whole core",
-            marks=[pytest.mark.release, pytest.mark.timeout(900)],
+            marks=[pytest.mark.soak, pytest.mark.timeout(900)],
         ),
     ],
 )

@@ -15,7 +15,7 @@ import pytest
 from harness.clients.operator import ADMIN_SETTINGS
 from harness.inputs.doctor import DoctorSetup, doctor_process
 from harness.processes.process import serving_process
-from harness.suite.suites import for_release
+from harness.suite.suites import for_soak
 from palaver.client import connect
 from palaver.features.leases.reservations import MAX_HOLD_SECONDS
 
@@ -62,7 +62,7 @@ async def test_node_that_has_lost_its_votes_waits_for_the_leases_of_its_previous
 
 @gives_rights_away
 @pytest.mark.parametrize(
-    "name", ["rulings.sqlite", *for_release("cluster/identity", "events.sqlite", "cluster/view/incarnation")]
+    "name", ["rulings.sqlite", *for_soak("cluster/identity", "events.sqlite", "cluster/view/incarnation")]
 )
 def test_state_file_owned_by_another_os_user_is_reported_with_a_remedy(scene: DoctorSetup, name: str) -> None:
     """As after `sudo palaver serve`."""

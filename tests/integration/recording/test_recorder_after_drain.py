@@ -103,7 +103,7 @@ async def recorded_call(directory: Path, *authorities: trustme.CA) -> AsyncItera
                 await asyncio.gather(*(asyncio.to_thread(node.running.ended) for node in cluster.nodes.values()))
 
 
-@pytest.mark.release  # combines a drain with the stop that test_livekit_egress.py tests
+@pytest.mark.soak  # combines a drain with the stop that test_livekit_egress.py tests
 async def test_stopped_egress_stays_stopped_when_the_drain_of_its_recorders_node_is_cancelled(tmp_path: Path) -> None:
     async with recorded_call(tmp_path, trustme.CA()) as call:
         (recorder,) = call.recorder_pids()

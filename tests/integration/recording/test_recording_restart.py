@@ -25,7 +25,7 @@ NODES, ROUTER, OUTSIDE = (1, 2, 3), 4, 5
 HERTZ = 400
 
 
-@pytest.mark.release
+@pytest.mark.soak
 @needs_hosts()
 @needs_store
 async def test_recording_through_a_rolling_restart_ends_with_one_event_whose_files_cover_the_call(

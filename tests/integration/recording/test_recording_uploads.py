@@ -316,7 +316,7 @@ async def test_upload_sources_decides_whether_the_bucket_gets_more_than_the_mix(
     assert (info.status, names) == (api.EGRESS_COMPLETE, {"call.ogg", *sources})
 
 
-@pytest.mark.release  # test_livekit_egress_requests.py shows that no two rooms share a key
+@pytest.mark.soak  # test_livekit_egress_requests.py shows that no two rooms share a key
 async def test_rooms_with_similar_names_get_their_own_objects_and_local_files(
     store: ObjectStore, tmp_path: Path
 ) -> None:

@@ -28,7 +28,7 @@ from harness.processes.node import RunningNode, running_node
 from harness.processes.process import serving_process
 from harness.rtc.media import LOOPBACK, Reports, no_tasks_left
 from harness.rtc.video_measurements import NATIVE
-from harness.suite.suites import for_release
+from harness.suite.suites import for_soak
 from harness.suite.waiting import poll_until, wait_until
 from palaver.client import Client, Event, connect
 from palaver.client.recording import RecordingError
@@ -39,7 +39,7 @@ from palaver.rtc import fanout, peer_connection
 from palaver.rtc.patterns import TestPicture, TestTone, read_number
 
 
-@pytest.fixture(params=[*for_release("aiortc"), "native"])
+@pytest.fixture(params=[*for_soak("aiortc"), "native"])
 async def node(request: pytest.FixtureRequest) -> AsyncIterator[RunningNode]:
     async with no_tasks_left(), running_node(media={"engine": request.param, "port": 0}) as running:
         yield running
@@ -269,7 +269,7 @@ async def test_restarted_node_finalizes_the_recording_files_that_its_crash_left_
     assert duration(file) == pytest.approx(pictures(file)[-1][0], abs=0.2)
 
 
-@pytest.mark.release  # the tests of a restarted node and of a lost recorder process also kill a recorder
+@pytest.mark.soak  # the tests of a restarted node and of a lost recorder process also kill a recorder
 async def test_killed_record_command_leaves_playable_files_and_the_next_run_continues(tmp_path: Path) -> None:
     async with running_node() as node, participant(node, "alice") as alice:
         await alice.publish(TestPicture())
@@ -514,7 +514,7 @@ async def drain_until(nodes: list[ClusterNode], condition: Callable[[], bool]) -
 
 
 @pytest.mark.default_timeouts
-@pytest.mark.release
+@pytest.mark.soak
 async def test_recording_continues_when_its_room_moves_away_from_a_draining_or_frozen_node(tmp_path: Path) -> None:
     """The node of the recorder drains and gets the room back. Then it is frozen until another node has taken over."""
     folder = tmp_path / "calls"
@@ -548,7 +548,7 @@ async def test_recording_continues_when_its_room_moves_away_from_a_draining_or_f
             assert (alice.room.recorded, ends) == (True, [])
 
 
-@pytest.mark.release  # unit/features/recording/test_recordings.py has a recording through a partition
+@pytest.mark.soak  # unit/features/recording/test_recordings.py has a recording through a partition
 @pytest.mark.default_timeouts
 @needs_hosts()
 async def test_recording_continues_during_and_after_a_partition(tmp_path: Path) -> None:
@@ -642,7 +642,7 @@ async def test_stale_recorder_that_shuts_down_does_not_end_the_recording_of_its_
             assert (alice.room.recorded, ends) == (True, [])
 
 
-@pytest.mark.release  # unit/features/recording/test_recordings.py has the event, and another test here a full disk
+@pytest.mark.soak  # unit/features/recording/test_recordings.py has the event, and another test here a full disk
 async def test_participants_get_the_reason_why_a_recording_ended(tmp_path: Path, failing_disk_library: Path) -> None:
     disk = FailingDisk.make(failing_disk_library, tmp_path / "calls", tmp_path / "disk")
     flags = ("--set", "media.embedded=true", "--set", "media.addresses=127.0.0.1")

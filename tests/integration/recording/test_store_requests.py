@@ -63,9 +63,9 @@ async def attempt(url: str, folder: Path | None = None, *, path_style: bool = Tr
     [
         (401, "Unauthorized", True, "Unauthorized (401); check s3.accessKey and s3.secret"),
         (501, "NotImplemented", True, "such as tagging"),
-        pytest.param(404, "NoSuchBucket", True, "create the bucket, or correct s3.bucket", marks=pytest.mark.release),
-        pytest.param(404, "", False, "status 404; check s3.endpoint", marks=pytest.mark.release),
-        pytest.param(403, "RequestTimeTooSkewed", False, "correct the clock", marks=pytest.mark.release),
+        pytest.param(404, "NoSuchBucket", True, "create the bucket, or correct s3.bucket", marks=pytest.mark.soak),
+        pytest.param(404, "", False, "status 404; check s3.endpoint", marks=pytest.mark.soak),
+        pytest.param(403, "RequestTimeTooSkewed", False, "correct the clock", marks=pytest.mark.soak),
         (503, "", False, "the store has answered status 503"),
     ],
 )
@@ -135,12 +135,12 @@ async def test_refused_tunnel_names_the_proxy_without_its_password(monkeypatch: 
 @pytest.mark.parametrize(
     ("variable", "value", "host", "error"),
     [
-        pytest.param("SSL_CERT_FILE", "{}/authority.pem", "127.0.0.1", "", marks=pytest.mark.release),
+        pytest.param("SSL_CERT_FILE", "{}/authority.pem", "127.0.0.1", "", marks=pytest.mark.soak),
         ("SSL_CERT_DIR", "{}", "127.0.0.1", ""),
-        pytest.param("AWS_CA_BUNDLE", "{}/authority.pem", "127.0.0.1", "", marks=pytest.mark.release),
+        pytest.param("AWS_CA_BUNDLE", "{}/authority.pem", "127.0.0.1", "", marks=pytest.mark.soak),
         ("SSL_CERT_FILE", "", "127.0.0.1", "the certificate is not trusted"),
         pytest.param(
-            "SSL_CERT_FILE", "{}/authority.pem", "other.test", "the certificate is invalid", marks=pytest.mark.release
+            "SSL_CERT_FILE", "{}/authority.pem", "other.test", "the certificate is invalid", marks=pytest.mark.soak
         ),
     ],
 )

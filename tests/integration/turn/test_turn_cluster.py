@@ -93,7 +93,7 @@ async def test_calls_are_relayed_across_nodes_and_continue_after_their_node_is_k
 
 
 @needs_hosts()
-@pytest.mark.release
+@pytest.mark.soak
 async def test_packets_pass_to_the_engine_and_the_turn_server_of_another_host(tmp_path):
     """The engine announces an address that exists nowhere, like the public address of a NAT without hairpinning."""
     turn = flags("turn.enabled=true", "gateway.host=0.0.0.0")
@@ -121,7 +121,7 @@ async def test_packets_pass_to_the_engine_and_the_turn_server_of_another_host(tm
                 await listen(ann, ben)
 
 
-@pytest.mark.release
+@pytest.mark.soak
 async def test_node_without_a_server_issues_and_revokes_credentials_that_a_later_node_knows(tmp_path):
     with process_cluster(tmp_path) as cluster:
         plain, first = cluster.start("plain"), cluster.start("first", *TURN, *flags("cluster.weight=0"))

@@ -21,7 +21,7 @@ SYSTEM_PYTHON = "/usr/bin/python3"
 """The Python that Debian installs GStreamer's bindings for."""
 
 
-@pytest.mark.release
+@pytest.mark.soak
 @needs_hosts()
 async def test_gstreamer_connects_with_a_forced_relay():
     if subprocess.run([SYSTEM_PYTHON, "-c", "import gi; gi.require_version('GstWebRTC', '1.0')"]).returncode:

@@ -147,7 +147,7 @@ async def test_relay_follows_a_changed_media_address_and_keeps_running_calls(tmp
         assert ann.media._send is sending
 
 
-@pytest.mark.release
+@pytest.mark.soak
 async def test_session_that_ends_with_its_expired_token_loses_its_credentials():
     auth, rooms = {"leeway_seconds": 0.0, "renewal_seconds": 0.1}, {"grace_ms": 0, "flap_ms": 0}
     async with running_node(turn=TURN, media={"embedded": False}, auth=auth, rooms=rooms) as node:

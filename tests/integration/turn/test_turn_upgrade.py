@@ -58,7 +58,7 @@ async def test_kicks_apply_at_the_turn_servers_of_both_releases(start):
     await assert_kick_applies(new, *await kick_at(old, "dan"))
 
 
-@pytest.mark.release
+@pytest.mark.soak
 async def test_kick_outlasts_an_upgrade_and_a_deletion_outlasts_a_downgrade(start):
     node = start("a", "earlier")
     credentials = await kick_at(node, "ben")

@@ -12,7 +12,7 @@ import pytest
 from harness.suite.waiting import wait_until
 from palaver.core import AsyncCluster, PartitionSuspected
 
-pytestmark = pytest.mark.release
+pytestmark = pytest.mark.soak
 
 WORKER = """
 import asyncio, sys

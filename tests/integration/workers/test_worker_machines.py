@@ -15,7 +15,7 @@ from harness.clients.operator import ADMIN_SETTINGS, ask
 from harness.processes.formation import poll_until_formed
 from harness.processes.process import NodeProcess, serving_process
 from harness.services.nats import needs_nats
-from harness.suite.suites import for_release
+from harness.suite.suites import for_soak
 from harness.suite.waiting import wait_until
 from palaver.client import Client, RequestRefused, connect
 from palaver.cluster import Authority
@@ -34,7 +34,7 @@ def placements(machine: NodeProcess) -> list[str]:
     return ["".join(room[role]["name"][0] for role in ("node", "successor") if role in room) for room in rooms(machine)]
 
 
-@pytest.mark.parametrize("transport", [*for_release("gossip"), pytest.param("nats", marks=needs_nats)], indirect=True)
+@pytest.mark.parametrize("transport", [*for_soak("gossip"), pytest.param("nats", marks=needs_nats)], indirect=True)
 async def test_rooms_survive_the_drain_of_one_machine_and_the_loss_of_the_other(
     tmp_path: Path, transport: tuple[str, ...]
 ) -> None:

@@ -287,7 +287,7 @@ def are_copied(node: NodeProcess) -> bool:
     return len(rooms) == len(ROOMS) and all("successor" in room for room in rooms)
 
 
-@pytest.mark.release  # other tests here kill a worker of busy rooms, and stop one that hands over
+@pytest.mark.soak  # other tests here kill a worker of busy rooms, and stop one that hands over
 async def test_rooms_and_sessions_survive_the_loss_of_their_worker_process(tmp_path: Path) -> None:
     """Killed or told to stop: clients resume at another one, nobody is seen to leave, and what they say goes on."""
     flags = ("--workers", "2", "--set", "gateway.drain_seconds=0.2")
@@ -449,7 +449,7 @@ def test_supervisor_forwards_os_signals_to_all_workers_and_leaves_no_process_aft
         assert all(gone(worker["pid"]) for worker in workers)
 
 
-@pytest.mark.release  # test_cli_node.py has the second signal, and the test above forwards signals
+@pytest.mark.soak  # test_cli_node.py has the second signal, and the test above forwards signals
 @pytest.mark.real_start
 def test_second_sigterm_ends_a_long_drain_of_all_worker_processes(tmp_path: Path) -> None:
     more = ("--workers", "2", "--set", "gateway.drain_seconds=3600")
@@ -517,7 +517,7 @@ def test_auto_starts_a_worker_for_each_core_and_one_side_port_has_the_metrics_of
         assert "PalaverWorkerDown" in firing_alerts(tmp_path, page)
 
 
-@pytest.mark.release  # other tests have bans among workers, bans among nodes, and workers in a cluster
+@pytest.mark.soak  # other tests have bans among workers, bans among nodes, and workers in a cluster
 def test_in_a_cluster_workers_and_other_nodes_have_the_same_bans(tmp_path: Path) -> None:
     flags = ("--workers", "2", "--set", "cluster.enabled=true", "--set", "cluster.port=0")
     with serving_process(tmp_path, ADMIN_SETTINGS, *flags) as node:

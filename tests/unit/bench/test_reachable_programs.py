@@ -44,8 +44,7 @@ def unreachable_modules(root: Path, programs: Iterable[str]) -> set[str]:
 def test_every_benchmark_module_is_reachable_from_a_make_target() -> None:
     """To fix: delete the module, make it a case of another benchmark, or give it a target."""
     makefile = (ROOT / "Makefile").read_text("utf-8")
-    targets = re.findall(r"^([\w-]+):.*\n\t\$\(MEASURE\)", makefile, re.MULTILINE)
-    commands = [*re.findall(r"-m (benches\S+)", makefile), *(BENCHMARKS[target].command for target in targets)]
+    commands = [*re.findall(r"-m (benches\S+)", makefile), *(benchmark.command for benchmark in BENCHMARKS.values())]
     assert unreachable_modules(ROOT, MODULE_NAME.findall(" ".join(commands))) == set()
 
 

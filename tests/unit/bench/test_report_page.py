@@ -149,7 +149,7 @@ def test_each_measured_table_names_its_commit_and_machine() -> None:
     assert lines and [line for line in lines if not ORIGIN.search(line)] == []
 
 
-@pytest.mark.release  # between releases, a change measures only the tables that it affects
+@pytest.mark.soak  # between releases, a change measures only the tables that it affects
 def test_all_tables_are_measured_at_the_same_commit_and_machine() -> None:
     """To fix: `make bench-page`."""
     manual = "".join(path.read_text("utf-8") for path in page.BENCHMARK_PAGES)

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from harness.suite.suites import for_release, seeds
+from harness.suite.suites import for_soak, seeds
 from palaver.core import simulate
 
 
@@ -20,7 +20,7 @@ def survived(title: str, nodes: int, seconds: float, faults: str, quality: str =
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seconds", [10, 300, *for_release(3_600)])
+@pytest.mark.parametrize("seconds", [10, 300, *for_soak(3_600)])
 @pytest.mark.parametrize("seed", seeds(3, quick=1, first=1))
 def test_gossip_cluster_converges_by_itself_after_a_network_partition_ends(seconds: int, seed: int) -> None:
     faults = f"[[faults]]\nkind = 'partition'\nat = 5\nnodes = '50%'\nuntil = {5 + seconds}\n"
@@ -61,7 +61,7 @@ def test_packet_loss_reordering_and_duplication_evict_no_member(seed: int) -> No
     assert found["one_view"] < 90
 
 
-@pytest.mark.release  # the Rust simulations have crashes and restarts, too
+@pytest.mark.soak  # the Rust simulations have crashes and restarts, too
 @pytest.mark.slow
 def test_two_hundred_gossip_nodes_converge_after_churn() -> None:
     faults = ""

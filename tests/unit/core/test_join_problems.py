@@ -86,7 +86,7 @@ async def test_member_without_inbound_tcp_joins_and_broadcasts_more_than_its_buf
             assert await member.flush(None) == []
 
 
-@pytest.mark.release
+@pytest.mark.soak
 async def test_member_without_inbound_tcp_is_warned(caplog):
     async with AsyncCluster(secret=SECRET) as seed, mapped_member(["udp"], seed) as member:
         assert await read(member, JoinProblem) == JoinProblem("tcp", seed.address, member.address)
@@ -168,7 +168,7 @@ async def test_failed_lookup_of_a_seed_is_logged_and_explained(caplog):
     assert failure in status.explain() and status.explain().count("lookup") == 1
 
 
-@pytest.mark.release
+@pytest.mark.soak
 async def test_member_whose_seeds_are_silent_logs_their_addresses(caplog):
     udp, tcp = bind_both()
     with udp, tcp:
@@ -178,7 +178,7 @@ async def test_member_whose_seeds_are_silent_logs_their_addresses(caplog):
             assert f"no seed has answered ({seed})" in caplog.text
 
 
-@pytest.mark.release
+@pytest.mark.soak
 async def test_refused_founder_has_joined_once_the_refusing_seed_has_left():
     async with (
         AsyncCluster(secret=SECRET) as seed,

@@ -113,7 +113,7 @@ async def test_a_member_that_has_not_joined_gets_an_error_instead_of_an_empty_ma
         await opening
 
 
-@pytest.mark.release
+@pytest.mark.soak
 async def test_the_loss_of_the_last_holder_during_a_copy_raises_before_the_rest_is_returned(join: Join) -> None:
     ada, first = await join()
     for key in range(255):
@@ -176,7 +176,7 @@ async def test_a_full_map_refuses_only_growth(join: Join, count: int, value_byte
     assert len(shared) == count
 
 
-@pytest.mark.release
+@pytest.mark.soak
 async def test_a_merge_of_five_full_maps_is_logged(join: Join, caplog: pytest.LogCaptureFixture) -> None:
     members = [await join() for _ in range(5)]
     for member, shared in members:

@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from harness.suite.suites import for_release
+from harness.suite.suites import for_soak
 from palaver.cluster import Cluster, ClusterManager, DiagnosticTool, MetricsExporter, Node
 from palaver.core import ArgumentError, FanoutStrategy, GossipStrategy, ProductionNode
 
@@ -53,7 +53,7 @@ def test_single_node_cluster_sends_no_gossip() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("step", [0.2, *for_release(0.5, 1.0), 3.0])
+@pytest.mark.parametrize("step", [0.2, *for_soak(0.5, 1.0), 3.0])
 def test_healthy_nodes_are_never_marked_unreachable_during_gossip_rounds(step: float) -> None:
     cluster, _ = cluster_of(12)
     for beat in range(60):

@@ -9,7 +9,7 @@ import pytest
 
 from harness.simulation.nodes import Cluster, ClusterClient
 from harness.simulation.plane import Refusal, save_rooms
-from harness.suite.suites import for_release
+from harness.suite.suites import for_soak
 from palaver.ledger import MemoryBanStorage
 from palaver.records.rule_store import CHECK_SECONDS
 from palaver.sharing import wire
@@ -63,10 +63,10 @@ class Meeting(Cluster):
         return mona["you"]["role"], paul["you"]["role"], paul["room"]["attributes"], paul["room"].get("maxPeers")
 
 
-@pytest.mark.parametrize("is_locked", [False, *for_release(True)])
+@pytest.mark.parametrize("is_locked", [False, *for_soak(True)])
 @pytest.mark.parametrize("is_together", [False, True])
-@pytest.mark.parametrize("starts", [*ORDERS[::2], *for_release(*ORDERS[1::2])])
-@pytest.mark.parametrize("stops", ["abc", "bac", *for_release("acb", "bca", "cab", "cba")])
+@pytest.mark.parametrize("starts", [*ORDERS[::2], *for_soak(*ORDERS[1::2])])
+@pytest.mark.parametrize("stops", ["abc", "bac", *for_soak("acb", "bca", "cab", "cba")])
 def test_rules_hold_from_the_first_node_on(stops: str, starts: str, is_together: bool, is_locked: bool) -> None:
     cluster = Meeting(is_locked=is_locked)
     cluster.shut_down(*([stops] if is_together else stops))

@@ -25,7 +25,7 @@ from harness.simulation.voting import (
     use_leases,
     voters,
 )
-from harness.suite.suites import for_release
+from harness.suite.suites import for_soak
 from palaver.features.leases.reservations import LeaseRequest
 
 REFUSE = node_settings(rooms={"partition": "refuse"})
@@ -152,7 +152,7 @@ def break_disk(cluster: AgingCluster, name: str, fault: str) -> None:
 
 
 @pytest.mark.parametrize("fault", ["full", "slow", "hanging"])
-@pytest.mark.parametrize("case", ["ab leader", "abc leader", *for_release("abc follower", "abc all", "abcde leader")])
+@pytest.mark.parametrize("case", ["ab leader", "abc leader", *for_soak("abc follower", "abc all", "abcde leader")])
 def test_calls_and_renewals_need_no_disk(case: str, fault: str) -> None:
     names, broken = case.split()
     cluster = expecting(len(names), AgingCluster)(*names, settings=REFUSE)
@@ -210,7 +210,7 @@ def test_a_renewal_that_needs_the_disk_does_not_delay_the_others_of_its_message(
 
 
 @pytest.mark.parametrize("seconds", [1.0, 3.0])
-@pytest.mark.parametrize("names", ["ab", "abc", *for_release("abcde")])
+@pytest.mark.parametrize("names", ["ab", "abc", *for_soak("abcde")])
 def test_slow_disks_elect_a_leader_and_grant_a_lease_behind_another_write(names: str, seconds: float) -> None:
     cluster = expecting(len(names), AgingCluster)(*names)
     cluster.client, cluster.sync_seconds = WaitingClient, dict.fromkeys(names, seconds)

@@ -10,7 +10,7 @@ import pytest
 from harness.inputs.crowd import EventIgnoringClient
 from harness.processes.settings import node_settings
 from harness.simulation.plane import Client, Refusal, Stage
-from harness.suite.suites import for_release
+from harness.suite.suites import for_soak
 from palaver.settings import LimitSettings
 from palaver.signaling.admission import CALM_UPDATES, RATE_CLASSES, SHED_AFTER_MS, SHEDDING
 from palaver.signaling.message import RateLimitTable
@@ -146,7 +146,7 @@ def test_rate_limiter_charges_a_request_with_many_items_as_several_requests(larg
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("method", ["sendMessage", *for_release("updatePeer", "pauseProducer")])
+@pytest.mark.parametrize("method", ["sendMessage", *for_soak("updatePeer", "pauseProducer")])
 def test_rate_limiter_charges_a_broadcast_one_extra_request_per_400_recipients(method: str) -> None:
     stage = tight(request_burst=50, identity_factor=100, address_factor=100)
     client = stage.enter("alice")

@@ -142,7 +142,7 @@ async def test_la_suite_host_is_told_of_the_lobby_and_moderates_a_guest() -> Non
         await guest.until(lambda state: state["log"] == ["disconnected PARTICIPANT_REMOVED"], "is removed")
 
 
-@pytest.mark.release
+@pytest.mark.soak
 @pytest.mark.default_timeouts
 @pytest.mark.timeout(1200)  # the first run installs the SDK
 async def test_la_suite_subtitles_come_from_one_hidden_agent_and_continue_after_its_crash() -> None:
@@ -172,7 +172,7 @@ async def test_la_suite_subtitles_come_from_one_hidden_agent_and_continue_after_
 
 @needs_fonts
 @needs_store
-@pytest.mark.release
+@pytest.mark.soak
 @pytest.mark.timeout(600)
 async def test_la_suite_video_recording_reaches_its_bucket_and_a_refused_webhook_blocks_no_other(
     tmp_path: Path,

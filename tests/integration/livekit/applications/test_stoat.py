@@ -69,7 +69,7 @@ class Backend:
 
 @needs_npm
 @pytest.mark.skipif(chromium_path() is None, reason="needs Chromium: apt-get install chromium")
-@pytest.mark.parametrize("server", [python_server, pytest.param(rust_server, marks=pytest.mark.release)])
+@pytest.mark.parametrize("server", [python_server, pytest.param(rust_server, marks=pytest.mark.soak)])
 async def test_stoat_voice_channel_keeps_its_member_list_and_moderation(server):
     backend = Backend()
     async with (

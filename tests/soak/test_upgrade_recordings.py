@@ -1,8 +1,8 @@
 """Recordings that a node of release 0.4 has left unfinished or failed, and that today's node completes.
 
-    pytest tests/soak/upgrade_recordings.py
+    pytest tests/soak/test_upgrade_recordings.py
 
-The test is not part of `make test-all`, because building the earlier release takes minutes.
+The test is part of `make soak-builds`, because building the earlier release takes minutes.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from palaver.server import AsyncAdmin
 HERTZ = {"failed": 300, "uploading": 400, "uploading-to-own-store": 500, "mixing": 600, "recording": 700}
 """Pitch of the speaker in each room. A room is named after the state in which the earlier node leaves its recording."""
 
-pytestmark = [pytest.mark.timeout(1_800), needs_store]
+pytestmark = [pytest.mark.soak, pytest.mark.timeout(1_800), needs_store]
 
 
 def children(node: NodeProcess, argument: str = "") -> list[int]:

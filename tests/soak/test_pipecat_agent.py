@@ -1,4 +1,4 @@
-"""Test of the manual's Pipecat agent with the real package, whose 750 MB are too many for CI (`make test-pipecat`)."""
+"""Test of the manual's Pipecat agent with the real package, whose 750 MB are too many for CI (`make soak-pipecat`)."""
 
 from __future__ import annotations
 
@@ -46,6 +46,7 @@ async def wait_for_echo(caller: Client, previous: str = "") -> str:
     return producer
 
 
+@pytest.mark.soak
 @pytest.mark.timeout(900)  # the first run installs Pipecat
 async def test_pipecat_agent_echoes_the_caller_and_survives_the_loss_of_its_worker(tmp_path: Path) -> None:
     python = python_with("pipecat")

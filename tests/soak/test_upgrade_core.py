@@ -1,7 +1,7 @@
 """A `ClusterDriver` of an earlier release, in its own process, in one cluster with drivers of this release.
 
-    pytest tests/soak/upgrade_core.py                 # the last release
-    FROM=f638f1e6 pytest tests/soak/upgrade_core.py   # release 0.2, which the gossip core still accepts
+    pytest tests/soak/test_upgrade_core.py                 # the last release
+    FROM=f638f1e6 pytest tests/soak/test_upgrade_core.py   # release 0.2, which the gossip core still accepts
 
 `make upgrade-test` runs these tests. `EARLIER_CORE=…/bin/python` names an existing build of the earlier release.
 """
@@ -31,7 +31,7 @@ IS_0_2 = RELEASE == RELEASE_0_2
 """Whether the earlier member lacks ordered broadcasts, large broadcasts and direct messages."""
 TAGS = [{"role": "cache"}, {"large": "x" * 16_000}]
 
-pytestmark = pytest.mark.timeout(1_800)
+pytestmark = [pytest.mark.release, pytest.mark.timeout(1_800)]
 
 
 class EarlierMember:

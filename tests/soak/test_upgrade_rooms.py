@@ -1,7 +1,7 @@
 """Rooms in a cluster with a node of an earlier release: a large one, many in several zones and regions, and calls across nodes.
 
-    pytest tests/soak/upgrade_rooms.py                 # the last release
-    FROM=HEAD~50 pytest tests/soak/upgrade_rooms.py    # any later commit
+    pytest tests/soak/test_upgrade_rooms.py                 # the last release
+    FROM=HEAD~50 pytest tests/soak/test_upgrade_rooms.py    # any later commit
 
 `make upgrade-test` runs these tests, which take too long for CI.
 """
@@ -37,6 +37,7 @@ MESSAGES = 40
 SETTINGS = "[limits]\naddress_factor = 1000\n"
 
 pytestmark = [
+    pytest.mark.release,
     pytest.mark.timeout(1_800),
     pytest.mark.skipif(is_refused(RELEASE), reason="nodes of that release are refused"),
     pytest.mark.default_timeouts,

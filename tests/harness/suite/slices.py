@@ -1,0 +1,54 @@
+"""Table of the slices into which `make soak` divides the soak suite. A slice takes at most 45 minutes on two idle cores."""
+
+from __future__ import annotations
+
+import re
+from typing import NamedTuple
+
+
+class Slice(NamedTuple):
+    description: str
+    pattern: str | None
+    """Regular expression that is searched in the id of a test, or None if a marker selects the tests."""
+
+
+def _last_release(cases: str) -> str:
+    return rf"test_last_release\.py::.*\[({cases})"
+
+
+def _integration(folders: str) -> str:
+    return rf"^tests/integration/({folders})/"
+
+
+SLICES = {
+    "newest": Slice("proxies, NATS, coturn, Prometheus and Pion in their newest releases (needs apt-get)", None),
+    "pipecat": Slice("the Pipecat agent of docs/agents.md with the real package (installs 750 MB)", "test_pipecat_"),
+    "old-browsers": Slice("the last release's browser tests", _last_release("package-tests/browser")),
+    "old-clients": Slice("the last release's clients with today's nodes", _last_release("clients-")),
+    "old-clusters": Slice(
+        "the last release's tests of clusters and failures", _last_release("package-.*/(cluster|failures|workers)")
+    ),
+    "old-deployments": Slice(
+        "the last release's tests of deployments and commands", _last_release("package-.*/(deployment|cli|embedding)]")
+    ),
+    "old-programs": Slice("the last release's other tests", _last_release("package-")),
+    "random-operations": Slice("random operations on the chart's pods", "::test_random_operations_"),
+    "fixed-operations": Slice("fixed operations, and the cures that a node advises", r"/test_operation(s|_advice)\.py"),
+    "disks": Slice("restored backups, disk faults and copied disks", r"/test_(disks_and_backups|copied_disks)\.py"),
+    "guest-networks": Slice(
+        "browsers behind NATs, firewalls and proxies", r"/test_(guest_networks|turn_long_call)\.py"
+    ),
+    "browsers": Slice("the other variants in browsers", "^tests/browser/"),
+    "real-clusters": Slice("the other variants of clusters and workers", _integration("cluster|workers")),
+    "failures": Slice("failing nodes and disks, and what clients notice", _integration("failures|client|agents|node")),
+    "deployments": Slice("deployments, web servers and commands", _integration("deployment|embedding|cli")),
+    "benchmarks": Slice("a short run of every benchmark", "^benches/|" + _integration("bench")),
+    "simulations": Slice("further seeds of the simulations", "^tests/(unit|properties|compat)/"),
+    "builds": Slice("builds of palaver-core from source, and upgrades of old data", r"^tests/(soak/|test_\w+\.py)"),
+    "protocols": Slice("the remaining variants: doors, LiveKit, media, recordings and the admin API", ""),
+}
+"""Slices by name. A test belongs to the first one whose pattern matches, and the last one matches every test."""
+
+
+def slice_of(test_id: str) -> str:
+    return next(name for name, (_, pattern) in SLICES.items() if pattern is not None and re.search(pattern, test_id))
