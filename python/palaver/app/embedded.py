@@ -33,7 +33,7 @@ log = logging.getLogger(__name__)
 LIFESPAN_END_SECONDS: Final = 10.0
 """Time after which the end of an application's lifespan is cancelled, in seconds."""
 CANCEL_SECONDS: Final = 1.0
-"""Time that a cancelled node has to hand over its rooms and to deliver its last events, in seconds."""
+"""Time that a cancelled node has to hand over its rooms, and then again to deliver its last events, in seconds."""
 WORKER_MODULES: Final = {"gunicorn.workers.base", "uvicorn._subprocess", "hypercorn.asyncio.run", "granian.server.mp"}
 """Modules that are on the call stack of a web server's worker. A common parent process does not make programs workers."""
 SERVER_MODULES: Final = {*WORKER_MODULES, "uvicorn.server", "hypercorn.run", "daphne.server"}
@@ -230,7 +230,7 @@ class NodeTask:
             self._task.result()
 
     async def stop(self) -> None:
-        """Drain and close the node. A cancellation shortens the wait to CANCEL_SECONDS, and is raised afterwards."""
+        """Drain and close the node. A cancellation shortens the waits (CANCEL_SECONDS), and is raised afterwards."""
         loop, caller = asyncio.get_running_loop(), asyncio.current_task()
         is_cancelled = caller is not None and caller.cancelling() > 0
         self._node.stop(drain_seconds=0.0 if is_cancelled or self._node.is_alone else None)
@@ -251,6 +251,6 @@ class NodeTask:
             raise cancellation
 
     def _abort(self) -> None:
-        self._node.stop(at_once=True)
+        self._node.stop(at_once=True, delivery_seconds=CANCEL_SECONDS)
         if not self._started.done():
             self._task.cancel()

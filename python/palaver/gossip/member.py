@@ -31,7 +31,7 @@ from palaver.net.listening import explain_bind_error
 from palaver.observe import MetricsTracker, member_names
 from palaver.settings.cluster_rules import parse_advertised
 from palaver.settings.groups import ClusterSettings
-from palaver.storage.disk_threads import on_disk
+from palaver.storage.disk_threads import DiskThreads
 from palaver.storage.file_owner import explain_file_error
 from palaver.storage.unreadable import logging_set_aside
 from palaver.tasks import cancel_and_wait, run_in_daemon_thread
@@ -120,6 +120,8 @@ class ClusterMember:
         """Members whose gossip is dropped because of a ticket, by node id. Gossip takes them for dead and forgets them, so only
         their links show whether they run. Maintained by ClusterLinks."""
         self._view_directory = None if directory is None else directory.absolute() / "view"
+        self._driver_thread = DiskThreads(self._view_directory or "")
+        """Thread that starts and closes the driver in this order, also if the wait for the start was cancelled."""
         self.driver = ClusterDriver(
             self.keeper.keys,
             cluster=self.keeper.cluster,
@@ -141,7 +143,7 @@ class ClusterMember:
         lookup = await self._begin_lookup()
         bind = format_address((self.settings.host, self.settings.port))
         try:
-            await on_disk(self._view_directory or "", self._start_driver, bind)
+            await self._driver_thread.run(self._start_driver, bind)
         except (OSError, CoreError) as error:
             lookup.cancel()
             await self._close_driver()
@@ -172,6 +174,7 @@ class ClusterMember:
     async def _begin_lookup(self) -> asyncio.Task[Sequence[Address]]:
         """Return the task that resolves the seeds, once it is done or MAX_SEED_LOOKUP_SECONDS have passed."""
         lookup = asyncio.create_task(self._resolve_seeds(), name="cluster seeds")
+        self._tasks.append(lookup)  # for `close` after a cancelled start
         await asyncio.wait({lookup}, timeout=MAX_SEED_LOOKUP_SECONDS)
         return lookup
 
@@ -369,7 +372,7 @@ class ClusterMember:
         await self._close_driver()
 
     async def _close_driver(self) -> None:
-        await on_disk(self._view_directory or "", self.driver.close)
+        await self._driver_thread.run(self.driver.close)
 
     def _stop_tasks(self) -> None:
         for task in self._tasks:

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 import signal
 import socket
 import time
 from collections.abc import Awaitable, Callable, Sequence
-from contextlib import AsyncExitStack, nullcontext
-from functools import cache, partial
+from contextlib import AsyncExitStack, ExitStack, nullcontext
+from functools import cache
 from typing import TYPE_CHECKING, Final
 
 from palaver.admin import AdminApi
@@ -29,7 +30,7 @@ from palaver.node.wiring import TICK_SECONDS as TICK_SECONDS
 from palaver.node.wiring import NodeComponents, log_failure
 from palaver.settings import Settings, Worker
 from palaver.storage.disk_access import GIVE_UP_SECONDS, HANG_SECONDS, DiskTimeoutError
-from palaver.storage.disk_threads import DiskThreads, on_disk
+from palaver.storage.disk_threads import DiskThreads
 from palaver.tasks import await_shielded, cancel_and_wait
 from palaver.webhooks.callbacks import ApplicationCallbacks
 
@@ -129,14 +130,16 @@ class SignalingNode:
         self.on_restart_needed: Callable[[], None] = lambda: None
         """Function that is called when this node is displaced for good, so that only a new SignalingNode can join again."""
         self._standby: asyncio.Task[None] | None = None
-        self._voter: Voter | None = None
+        self._voter_files = ExitStack()
+        self._voter_thread = DiskThreads(settings.node.state_dir)
+        """Thread that opens and closes `_voter_files` in this order, also if the wait for the opening was cancelled."""
         self.has_left_others = False
         """Whether `close` has disconnected this node from other nodes, so that the admin API no longer covers the cluster."""
         self._drain = parts.drain
         self._http_address: tuple[str, int] | None = None
         self._drain_seconds: float | None = None
         self._closes_quickly = False
-        self._awaits_delivery = True
+        self._delivery_seconds = math.inf
         self._continued_rooms = frozenset[str]()
         self._isolate = cache(_ErrorBoundary)
         self._is_closed = False
@@ -263,14 +266,13 @@ class SignalingNode:
             self.ports.retry("media", self._start_engine)
 
     async def _open_voter(self, cluster: Membership) -> Voter:
-        await self._close_voter()
-        load = partial(load_voter, self.settings, self._parts.worker, cluster, is_restart=self._parts.is_restart)
-        self._voter = await on_disk(self.settings.node.state_dir, load)
-        return self._voter
+        def reopen() -> Voter:
+            self._voter_files.close()
+            voter = load_voter(self.settings, self._parts.worker, cluster, is_restart=self._parts.is_restart)
+            self._voter_files.callback(voter.close)
+            return voter
 
-    async def _close_voter(self) -> None:
-        if self._voter is not None:
-            await on_disk(self.settings.node.state_dir, self._voter.close)
+        return await self._voter_thread.run(reopen)
 
     async def _replace_twin(self) -> None:
         assert self._parts.gate is not None, "only a node in a cluster has a twin"
@@ -345,16 +347,17 @@ class SignalingNode:
         if self._parts.certificates is not None:
             await self._parts.certificates.wait_for_certificate()
 
-    def stop(self, at_once: bool = False, *, drain_seconds: float | None = None) -> None:
+    def stop(self, at_once: bool = False, *, drain_seconds: float | None = None, delivery_seconds: float = 0.0) -> None:
         """Make `run_until_stopped` drain and return, like SIGTERM. Not thread-safe.
 
-        `at_once` skips the drain, and the wait for the receivers of events. `drain_seconds` replaces gateway.drain_seconds.
+        `drain_seconds` replaces gateway.drain_seconds. `at_once` skips the drain, and limits the wait for the receivers of the
+        last events to `delivery_seconds`.
         """
         self._stop.set()
         if drain_seconds is not None:
             self._drain_seconds = drain_seconds
         if at_once:
-            self._awaits_delivery = False
+            self._delivery_seconds = delivery_seconds
             self._stop_at_once.set()
 
     async def run_until_stopped(
@@ -481,7 +484,7 @@ class SignalingNode:
             "event delivery": webhooks.stop_deliveries if webhooks else None,
             "application": self.on_close,
             "last write": lambda: await_shielded(self._flush_ledger()) if writer else None,
-            "votes": lambda: await_shielded(self._close_voter()),
+            "votes": lambda: await_shielded(self._voter_thread.run(self._voter_files.close)) if rooms else None,
             "ledger": lambda: await_shielded(writer.close()) if writer else None,
             "key sets": parts.key_sets.close,
             "join authorizer": parts.join_authorizer.close,
@@ -499,8 +502,8 @@ class SignalingNode:
             await self.rooms.stop()
 
     async def _flush_events(self) -> None:
-        if self.webhooks is not None and self._awaits_delivery:
-            await self.webhooks.flush(lambda: self._awaits_delivery)
+        if self.webhooks is not None and self._delivery_seconds:
+            await self.webhooks.flush(lambda: self._delivery_seconds)
 
     async def _flush_ledger(self) -> None:
         if unwritten := await self.plane.flush_ledger():

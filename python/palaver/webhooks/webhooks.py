@@ -48,6 +48,8 @@ FLUSH_RETRY_SECONDS: Final = 0.75
 CALLBACK_WAIT_SECONDS: Final = 1.0
 """Maximum time that a drained node stays in its cluster for a callback that may use the admin API, in seconds."""
 FLUSH_POLL_SECONDS: Final = 0.005
+MAX_POLL_SECONDS: Final = 0.05
+"""Maximum time that one poll of a flush counts as waiting, in seconds. The rest is a stall, in which nothing could be sent."""
 CLOSING_EVENTS: Final = ("track_unpublished", "recording_ended", "participant_left", "room_finished")
 
 T = TypeVar("T")
@@ -365,19 +367,21 @@ class WebhookService:
         for webhooks in self._former_workers:
             await webhooks.start(is_elsewhere, sent_elsewhere)
 
-    async def flush(self, may_wait: Callable[[], bool] = lambda: True) -> None:
+    async def flush(self, limit_seconds: Callable[[], float] = lambda: math.inf) -> None:
         """Wait until the receivers have all events, for at most FLUSH_SECONDS, and less if the receivers or the disk fail.
 
-        The wait also ends as soon as `may_wait()` returns False.
+        The wait also ends after `limit_seconds()`, which may change meanwhile. Only FLUSH_SECONDS includes stalls of the process.
         """
         if not (self._tasks and self._senders):
             return
-        began = working_at = time.monotonic()
+        began = now = time.monotonic()
+        waited = last_working = 0.0
         while (pending := [sender for sender in self._senders if sender.queue]) or self._journal_writer.is_writing:
-            now = time.monotonic()
+            before, now = now, time.monotonic()
+            waited += min(now - before, MAX_POLL_SECONDS)
             if self._journal_writer.is_writing or not all(sender.is_failing for sender in pending):
-                working_at = now
-            if now >= min(began + FLUSH_SECONDS, working_at + FLUSH_RETRY_SECONDS) or not may_wait():
+                last_working = waited
+            if now >= began + FLUSH_SECONDS or waited >= min(last_working + FLUSH_RETRY_SECONDS, limit_seconds()):
                 counts = {sender.receiver_name: len(sender.queue) for sender in pending}
                 log.warning("the node stops with undelivered events", extra={"events": counts})
                 return

@@ -6,11 +6,13 @@ import asyncio
 import gc
 import logging
 import os
+import pkgutil
 import re
 import resource
 import signal
 import socket
 import threading
+import time
 import weakref
 from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
@@ -29,12 +31,13 @@ from harness.processes.formation import wait_until_formed
 from harness.processes.settings import KEY_ID, LONG_LINK_TIMEOUT_SECONDS, SECRET, node_settings
 from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.app import App, embed
-from palaver.app.embedded import create_node
+from palaver.app.embedded import CANCEL_SECONDS, create_node
 from palaver.client import TestTone
 from palaver.errors import SettingsError, StartError
 from palaver.node.cluster_rooms import APP_FILE
 from palaver.server import AdminError, TokenWarning, read_token
 from palaver.settings.embedded import EmbeddedSettings
+from palaver.tasks import cancel_and_wait
 
 ON_BOTH_LOOPS = pytest.mark.parametrize("loop", ["asyncio", pytest.param("uvloop", marks=pytest.mark.uvloop)])
 CLUSTER = {
@@ -267,19 +270,62 @@ async def test_exception_in_the_block_disconnects_clients_and_frees_everything()
     assert (events[-1]["event"], events[-1]["reason"]) == ("room_finished", "shutdown")
 
 
+async def run_forever(settings):
+    async with embed(settings=settings):
+        await asyncio.Event().wait()
+
+
 @pytest.mark.parametrize("turns", [1, 3, 10])
 async def test_node_that_is_cancelled_in_every_turn_of_the_loop_frees_everything(turns, tmp_path):
-    async def program():
-        async with embed(settings=CLUSTER | {"node.state_dir": tmp_path}):
-            await asyncio.Event().wait()
-
     async with nothing_left():
-        task = asyncio.create_task(program())
+        task = asyncio.create_task(run_forever(CLUSTER | {"node.state_dir": tmp_path}))
         for _ in range(turns):
             await asyncio.sleep(0)
         while task.cancel():
             await asyncio.sleep(0)
         assert task.cancelled()
+
+
+@pytest.mark.parametrize("function", ["palaver.node.node.load_voter", "palaver.gossip.member.logging_set_aside"])
+async def test_start_that_is_cancelled_during_a_slow_disk_access_frees_everything(function, tmp_path, monkeypatch):
+    is_waiting, access = threading.Event(), pkgutil.resolve_name(function)
+
+    def access_slow_disk(*arguments, **options):
+        is_waiting.set()
+        time.sleep(0.3)  # the disk's latency
+        return access(*arguments, **options)
+
+    monkeypatch.setattr(function, access_slow_disk)
+    monkeypatch.setattr("palaver.app.embedded.CANCEL_SECONDS", 0.0)
+    async with nothing_left():
+        task = asyncio.create_task(run_forever(CLUSTER | NO_MEDIA | {"node.state_dir": tmp_path}))
+        await wait_until(is_waiting.is_set)
+        await cancel_and_wait(task)
+
+
+@pytest.mark.parametrize("obstacle", ["silent client", "stall"])
+async def test_cancelled_node_delivers_the_closing_events_after_a_slow_drain_or_a_stall(obstacle):
+    app, events, has_joined = App(), [], asyncio.Event()
+
+    @app.on_event
+    async def record(node, event):
+        events.append(event["event"])
+        if (event["event"], obstacle) == ("participant_left", "stall"):
+            time.sleep(CANCEL_SECONDS)  # noqa: ASYNC251 - the process gets no processor
+
+    async def program(clients):
+        async with embed(app, NO_MEDIA) as node:
+            alice = await clients.enter_async_context(raw_joined(node, "alice"))
+            if obstacle == "stall":  # a client answers the closing handshake only while it reads
+                clients.push_async_callback(cancel_and_wait, asyncio.create_task(alice.closed()))
+            has_joined.set()
+            await asyncio.Event().wait()
+
+    async with AsyncExitStack() as clients:
+        task = asyncio.create_task(program(clients))
+        await has_joined.wait()
+        await cancel_and_wait(task)
+    assert events[-2:] == ["participant_left", "room_finished"]
 
 
 async def test_cancelled_scope_of_anyio_still_delivers_the_closing_events():
