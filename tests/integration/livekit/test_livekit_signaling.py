@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections.abc import Callable
 
 import pytest
-from aiohttp import ClientSession, WSMsgType, WSServerHandshakeError
+from aiohttp import ClientSession, ClientWebSocketResponse, WSMsgType, WSServerHandshakeError
 from livekit.protocol.models import ClientInfo, DisconnectReason
 from livekit.protocol.rtc import (
     JoinRequest,
     LeaveRequest,
     Ping,
+    RequestResponse,
     SignalRequest,
     SignalResponse,
     UpdateParticipantMetadata,
@@ -24,7 +26,7 @@ from harness.rtc.whip import endpoint_url
 from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import connect
 from palaver.doors import websocket
-from palaver.doors.livekit import participant, subscriptions
+from palaver.doors.livekit import participant, signal_socket, subscriptions
 
 LIVEKIT = {"livekit": True}
 
@@ -179,6 +181,56 @@ async def test_refused_livekit_request_is_answered_with_its_request_id() -> None
             assert (response.request_id, response.reason) == (7, response.NOT_ALLOWED)
             await ann.send_bytes(SignalRequest(ping_req=Ping(timestamp=5)).SerializeToString())
             assert (await receive(ann, "pong_resp")).pong_resp.last_ping_timestamp == 5
+
+
+async def responses_before_pong(socket: ClientWebSocketResponse) -> list[int]:
+    """Send a ping, and return the request ids of the responses that precede its pong."""
+    await send(socket, ping=1)
+    ids = []
+    while not (message := SignalResponse.FromString(await socket.receive_bytes(timeout=TIMEOUT_SECONDS))).pong:
+        if message.HasField("request_response"):
+            ids.append(message.request_response.request_id)
+    return ids
+
+
+async def test_only_livekit_sdks_built_on_rust_get_each_response_twice() -> None:
+    """These SDKs miss a response that arrives before they have registered their request."""
+    async with (
+        running_node(doors=LIVEKIT) as node,
+        joined(node, node.token("jo", "r", canUpdateOwnMetadata=True), "/rtc?sdk=js") as jo,
+        joined(node, node.token("pia", "r", canUpdateOwnMetadata=True), "/rtc?sdk=python") as pia,
+    ):
+        await send(jo, update_metadata={"name": "Jo", "request_id": 1})
+        assert await responses_before_pong(jo) == [1]
+
+        await send(pia, update_metadata={"name": "Pia", "request_id": 1})
+        await send(pia, update_metadata={"metadata": "x" * 20_000, "request_id": 2})
+        await send(pia, get_data_blob_request={"request_id": 3})
+        responses = [(await receive(pia, "request_response")).request_response for _ in range(6)]
+        responses.sort(key=lambda response: response.request_id)
+        assert responses[::2] == responses[1::2]
+        outcomes = [(response.request_id, response.reason == RequestResponse.OK) for response in responses[::2]]
+        assert outcomes == [(1, True), (2, False), (3, False)]
+
+        await send(pia, update_metadata={"name": "Pia B.", "request_id": 4})
+        assert [(await receive(pia, "request_response")).request_response.request_id for _ in range(2)] == [4, 4]
+        assert await responses_before_pong(pia) == await responses_before_pong(jo) == []
+
+
+async def test_responses_that_wait_for_their_repetition_are_limited_and_share_one_timer(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    timers: list[Callable[[], object]] = []
+    monkeypatch.setattr(signal_socket, "MAX_REPEATS", 2)
+    monkeypatch.setattr(signal_socket, "REPEAT_SECONDS", 0)
+    async with running_node(doors=LIVEKIT) as node, joined(node, node.token("pia", "r"), "/rtc?sdk=python") as pia:
+        await receive(pia, "offer")
+        monkeypatch.setattr(signal_socket.SignalSocket, "call_later", lambda _, __, callback: timers.append(callback))
+        for request_id in range(1, 6):
+            await send(pia, get_data_blob_request={"request_id": request_id})
+        assert await responses_before_pong(pia) == [1, 2, 3, 4, 5]
+        timers.pop()()
+        assert (await responses_before_pong(pia), timers) == ([4, 5], [])
 
 
 async def test_livekit_client_is_subscribed_to_more_tracks_than_fit_in_one_subscribe_request(

@@ -3,23 +3,16 @@
 from __future__ import annotations
 
 import logging
-from typing import Final
 
 from livekit.protocol import rtc
-from livekit.protocol.models import ClientInfo
 
+from palaver.doors.livekit.devices import is_built_on_rust
 from palaver.doors.livekit.ids import peer_of
 from palaver.doors.livekit.room_service import AdminApiClient
 from palaver.doors.livekit.room_view import RoomView
 from palaver.doors.livekit.twirp import TwirpError
 
 log = logging.getLogger(__name__)
-
-KEEP_REPEATS: Final = frozenset(
-    map(ClientInfo.SDK.Value, ("RUST", "PYTHON", "NODE", "CPP", "UNITY", "UNREAL", "DOTNET"))
-)
-"""SDKs that are built on the Rust SDK, which passes a repeated packet on to the application. They get no replay, and need none:
-they keep their data channels during a resume, so SCTP delivers what is on its way."""
 
 
 class DataReplay:
@@ -30,8 +23,12 @@ class DataReplay:
         self._is_allowed = False
 
     def allow(self, request: rtc.JoinRequest) -> None:
-        """Allow one replay if the client resumes, and drops repeated packets."""
-        self._is_allowed = request.reconnect and request.client_info.sdk not in KEEP_REPEATS
+        """Allow one replay if the client resumes, and drops repeated packets.
+
+        The Rust SDK passes a repeated packet on to the application. That SDK needs no replay, because it keeps its data channels
+        during a resume, so that SCTP delivers what is on its way.
+        """
+        self._is_allowed = request.reconnect and not is_built_on_rust(request.client_info)
 
     async def request(self, view: RoomView, state: rtc.SyncState) -> None:
         """Ask the owner of the room for the packets after those that the client reports as received."""

@@ -14,6 +14,7 @@ MAX_USER_AGENT_CHARS: Final = 512
 START_BITRATE: Final = "x-google-start-bitrate"
 """Codec parameter in an SDP that sets libwebrtc's initial bandwidth estimate."""
 
+_RUST_SDKS: Final = frozenset(map(ClientInfo.SDK.Value, ("RUST", "PYTHON", "NODE", "CPP", "UNITY", "UNREAL", "DOTNET")))
 _DESKTOP_SAFARI: Final = re.compile(r"\(Macintosh;.* Version/([0-9.]+) Safari/")
 
 
@@ -31,6 +32,11 @@ def add_browser(client: ClientInfo, user_agent: str) -> None:
 
 def is_firefox(client: ClientInfo) -> bool:
     return client.browser.lower() in ("firefox", "firefox mobile")
+
+
+def is_built_on_rust(client: ClientInfo) -> bool:
+    """Return whether a client uses the Rust SDK, or one of the SDKs that wrap it."""
+    return client.sdk in _RUST_SDKS
 
 
 def needs_mid_extension(client: ClientInfo) -> bool:

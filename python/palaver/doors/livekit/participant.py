@@ -23,6 +23,7 @@ from palaver.doors.livekit.data_tracks import DataTracks
 from palaver.doors.livekit.devices import (
     START_BITRATE,
     broken_encoders,
+    is_built_on_rust,
     is_firefox,
     munges_receiving_sections,
     needs_mid_extension,
@@ -596,7 +597,10 @@ class LiveKitParticipant(ClientEventListener):
 
     def _respond(self, request_id: int, reason: RequestResponse.Reason, message: str = "") -> None:
         response = RequestResponse(request_id=request_id, reason=reason, message=message)
-        self._socket.send(SignalResponse(request_response=response))
+        # The Rust SDK registers a request's id only after sending the request, and drops a response with an unknown id.
+        may_be_missed = request_id != 0 and is_built_on_rust(self._client_info)
+        send = self._socket.send_twice if may_be_missed else self._socket.send
+        send(SignalResponse(request_response=response))
 
     async def _simulate(self, request: rtc.SimulateScenario) -> None:
         """Make the client resume, rejoin or leave, as applications request in their own tests."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import math
+from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
@@ -34,6 +35,10 @@ CLOSE_SECONDS: Final = 1.0
 """Time that a client has to close its WebSocket after a request to resume, in seconds."""
 MAX_READ_AHEAD: Final = 16
 """Maximum number of requests that `wait_for` keeps in memory."""
+REPEAT_SECONDS: Final = 0.5
+"""Delay before `send_twice` repeats a message, in seconds. The Rust SDK waits 5 s for a response."""
+MAX_REPEATS: Final = 1024
+"""Maximum number of messages that wait for their repetition, which covers the default `limits.request_burst`."""
 WITH_SDP: Final = ("offer", "answer", "sync_state")
 """Request types that contain the SDP of a connection."""
 
@@ -53,6 +58,8 @@ class SignalSocket:
         self._ponged = asyncio.Event()
         self._read_ahead: list[asyncio.Task[SignalRequest | None]] = []
         self._pinged_at = -math.inf
+        self._repeats: deque[tuple[float, SignalResponse]] | None = None
+        """Messages to repeat, each with its due time, or None if there are none. They share one timer."""
 
     def open(self, on_pong: Callable[[], None], on_ping: Callable[[Ping], None] | None = None) -> None:
         """Accept the WebSocket, and send the messages queued so far. Raise ConnectionError if the client has gone.
@@ -101,6 +108,23 @@ class SignalSocket:
             socket.send(message.SerializeToString(), droppable)
         elif not self._is_finished:
             self._early.append(message.SerializeToString())
+
+    def send_twice(self, message: SignalResponse) -> None:
+        """Send a message now, and again after `REPEAT_SECONDS`. Beyond `MAX_REPEATS`, the oldest repetition is dropped."""
+        self.send(message)
+        if self._repeats is None:
+            self._repeats = deque(maxlen=MAX_REPEATS)
+            self.call_later(REPEAT_SECONDS, self._send_repeats)
+        self._repeats.append((asyncio.get_running_loop().time() + REPEAT_SECONDS, message))
+
+    def _send_repeats(self) -> None:
+        now = asyncio.get_running_loop().time()
+        while self._repeats and self._repeats[0][0] <= now:
+            self.send(self._repeats.popleft()[1])
+        if self._repeats:
+            self.call_later(self._repeats[0][0] - now, self._send_repeats)
+        else:
+            self._repeats = None
 
     async def ping(self) -> None:
         """Send a ping on the open WebSocket, and wait for the pong. Without a pong, wait until cancelled."""
