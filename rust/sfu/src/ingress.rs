@@ -49,10 +49,12 @@ pub(crate) struct Ingress {
     streams: Vec<IncomingStream>,
     /// Earlier streams, newest first.
     replaced: Vec<ReplacedStream>,
+    /// SSRC of the latest packet with a transport-wide sequence number, to which transport-wide feedback is addressed.
+    feedback_ssrc: Option<Ssrc>,
     keys: KeySlot,
-    /// Ciphers that only a link with retransmissions or loss needs.
+    /// Ciphers, which are created at their first use.
     decryptor: Option<Box<SrtpDecryptor>>,
-    report_editor: Option<Box<SrtcpEditor>>,
+    rtcp_editor: Option<Box<SrtcpEditor>>,
     estimator: Option<Box<UplinkEstimator>>,
     /// Estimate in bits per second that the peer has not been told yet.
     estimate: Option<f64>,
@@ -105,9 +107,10 @@ impl Ingress {
             round_trip: Duration::ZERO,
             streams: Vec::new(),
             replaced: Vec::new(),
+            feedback_ssrc: None,
             keys,
             decryptor: None,
-            report_editor: None,
+            rtcp_editor: None,
             estimator: None,
             estimate: None,
         }
@@ -160,8 +163,10 @@ impl Ingress {
                 let stream = &mut self.streams[index];
                 stream.record_authentic(sender, number);
                 stream.report = packet.last_sender_info;
-                // The first video that needs an estimate starts the estimator, which then counts audio, too.
-                if (stream.has_remb || self.estimator.is_some()) && packet.header.ext_vals.transport_cc.is_none() {
+                if packet.header.ext_vals.transport_cc.is_some() {
+                    self.feedback_ssrc = Some(stream.ssrc);
+                } else if stream.has_remb || self.estimator.is_some() {
+                    // The first video that needs an estimate starts the estimator, which then counts audio, too.
                     let is_original = sender == stream.ssrc && stream.buffer.newest < Some(*packet.seq_no);
                     self.estimate_bandwidth(&packet, is_original, now);
                 }
@@ -303,24 +308,36 @@ impl Ingress {
         counts.sum::<PacketCounts>().loss()
     }
 
-    /// Return an encrypted receiver report of str0m with the loss before repair, by which senders turn on their error correction. Return
-    /// None for any other datagram, and for a link without loss. The caller must send only one of the two versions.
-    pub(crate) fn correct_report(&mut self, datagram: &[u8]) -> Option<Vec<u8>> {
-        if !rtcp::is_receiver_report(datagram) {
-            return None;
-        }
-        if self.streams.iter().all(|stream| stream.buffer.counts.lost == 0) {
+    /// Return a corrected version of an encrypted RTCP packet of str0m, or None if the datagram needs no correction. The caller must send
+    /// only one of the two versions.
+    ///
+    /// - Receiver reports get the loss before repair, by which senders turn on their error correction.
+    /// - Transport-wide feedback gets the SSRC of a stream that is being sent. str0m picks any SSRC that an SDP has ever named, such as that
+    ///   of unused FlexFEC or of a stopped track. libwebrtc ignores such feedback, and lowers its bitrate to the minimum.
+    pub(crate) fn correct_rtcp(&mut self, datagram: &[u8]) -> Option<Vec<u8>> {
+        let is_report = rtcp::is_receiver_report(datagram);
+        let hides_loss = is_report && self.streams.iter().any(|stream| stream.buffer.counts.lost > 0);
+        if is_report && !hides_loss {
             self.streams.iter_mut().for_each(|stream| stream.reported = stream.buffer.counts);
+        }
+        // Feedback may follow any other part of a compound packet, and only the first header is readable.
+        let feedback_ssrc = self.feedback_ssrc.filter(|_| rtcp::is_rtcp(datagram));
+        if !hides_loss && feedback_ssrc.is_none() {
             return None;
         }
-        if self.report_editor.is_none() {
-            self.report_editor = SrtcpEditor::new(self.keys.srtp.get()?).map(Box::new);
+        if self.rtcp_editor.is_none() {
+            self.rtcp_editor = SrtcpEditor::new(self.keys.srtp.get()?).map(Box::new);
         }
-        self.report_editor.as_mut()?.edit(datagram, |report| {
-            rtcp::replace_loss(report, |ssrc| {
-                let stream = self.streams.iter_mut().find(|stream| *stream.ssrc == ssrc)?;
-                Some((stream.buffer.counts.since(&mut stream.reported).loss(), stream.buffer.counts.lost))
-            });
+        self.rtcp_editor.as_mut()?.edit(datagram, |compound| {
+            if let Some(ssrc) = feedback_ssrc {
+                rtcp::address_transport_feedback(compound, *ssrc);
+            }
+            if hides_loss {
+                rtcp::replace_loss(compound, |ssrc| {
+                    let stream = self.streams.iter_mut().find(|stream| *stream.ssrc == ssrc)?;
+                    Some((stream.buffer.counts.since(&mut stream.reported).loss(), stream.buffer.counts.lost))
+                });
+            }
         })
     }
 

@@ -231,17 +231,37 @@ pub(crate) fn nack(ssrc: u32, numbers: &[u16]) -> Option<Vec<u8>> {
         .then(|| [header, NACK_SENDER, ssrc].into_iter().chain(words).flat_map(u32::to_be_bytes).collect())
 }
 
+/// Return whether a datagram is an RTCP packet, by its packet type (RFC 5761 § 4).
+pub(crate) fn is_rtcp(bytes: &[u8]) -> bool {
+    matches!(bytes, [128..=191, 192..=223, ..])
+}
+
 /// Return whether a datagram begins with a receiver report. SRTCP does not encrypt the first header.
 pub(crate) fn is_receiver_report(datagram: &[u8]) -> bool {
     matches!(datagram, [128..=191, RECEIVER_REPORT, ..])
 }
 
+/// Iterate over the parts of a compound packet, each with at least its header. Stop at the first incomplete part.
+fn parts_mut(mut bytes: &mut [u8]) -> impl Iterator<Item = &mut [u8]> {
+    std::iter::from_fn(move || {
+        let &[_, _, high, low] = bytes.first_chunk::<HEADER>()?;
+        bytes.split_off_mut(..HEADER * (1 + usize::from(u16::from_be_bytes([high, low]))))
+    })
+}
+
+/// Set the SSRC of the media source (RFC 4585 § 6.1) in the transport-wide feedback of a compound packet.
+pub(crate) fn address_transport_feedback(bytes: &mut [u8], ssrc: u32) {
+    for part in parts_mut(bytes).filter(|part| (part[1], part[0] & 0x1f) == (TRANSPORT_FEEDBACK, TRANSPORT_WIDE)) {
+        if let Some(media_source) = part.get_mut(2 * HEADER..FEEDBACK_HEADER) {
+            media_source.copy_from_slice(&ssrc.to_be_bytes());
+        }
+    }
+}
+
 /// Replace the loss in the receiver reports of a compound packet. `loss_of` returns the recent share and the total for an SSRC.
-pub(crate) fn replace_loss(mut bytes: &mut [u8], mut loss_of: impl FnMut(u32) -> Option<(f64, u64)>) {
-    while let Some(&[_, kind, high, low]) = bytes.first_chunk::<HEADER>()
-        && let Some(report) = bytes.split_off_mut(..HEADER * (1 + usize::from(u16::from_be_bytes([high, low]))))
-    {
-        let blocks = report.get_mut(2 * HEADER..).filter(|_| kind == RECEIVER_REPORT).unwrap_or_default();
+pub(crate) fn replace_loss(bytes: &mut [u8], mut loss_of: impl FnMut(u32) -> Option<(f64, u64)>) {
+    for report in parts_mut(bytes).filter(|part| part[1] == RECEIVER_REPORT) {
+        let blocks = report.get_mut(2 * HEADER..).unwrap_or_default();
         for block in blocks.as_chunks_mut::<REPORT_BLOCK>().0 {
             if let Some((share, total)) = u32_at(block, 0).and_then(&mut loss_of) {
                 block[4..8].copy_from_slice(&(total.min(MAX_TOTAL_LOST) as u32).to_be_bytes());
@@ -299,6 +319,22 @@ mod tests {
         let mut bytes = vec![0x8f, 206, 0, 5, 0, 0, 0, 9, 0, 0, 0, 0];
         bytes.extend([b'R', b'E', b'M', b'B', 1, 3 << 2 | 1, 0x86, 0xa0, 0, 0, 0, 7]);
         assert_eq!(reports(&bytes), [RtcpFeedbackItem::Remb(800_000.0)]);
+    }
+
+    #[test]
+    fn only_the_transport_feedback_of_a_compound_packet_is_readdressed() {
+        let compound = |ssrc: u8| {
+            let report = [0x80, 201, 0, 1, 0, 0, 0, 9];
+            let nack = [0x81, 205, 0, 3, 0, 0, 0, 9, 0, 0, 0, 7, 0, 1, 0, 0];
+            let too_short = [0x8f, 205, 0, 1, 0, 0, 0, 9];
+            let remb = [0x8f, 206, 0, 3, 0, 0, 0, 9, 0, 0, 0, 0, b'R', b'E', b'M', b'B'];
+            let padded_feedback = [0xaf, 205, 0, 5, 0, 0, 0, 9, 0, 0, 0, ssrc, 0, 1, 0, 1, 0, 0, 0, 0, 0x20, 1, 4, 1];
+            let incomplete = [0x8f, 205, 0, 9, 0, 0, 0, 9, 0, 0, 0, 7];
+            [&report[..], &nack, &too_short, &remb, &padded_feedback, &incomplete].concat()
+        };
+        let mut bytes = compound(7);
+        address_transport_feedback(&mut bytes, 8);
+        assert_eq!(bytes, compound(8));
     }
 
     #[test]

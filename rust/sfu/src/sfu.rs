@@ -30,6 +30,7 @@ use crate::pipe_format::{Header, MessageType, PipeId};
 use crate::pipe_receiver::Delivery;
 use crate::quality::Quality;
 use crate::rsa_certificates::{WEAK_KEY_REASON, is_weak_key_error};
+use crate::rtcp::is_rtcp;
 use crate::shard::Shard;
 use crate::shard_pipes::{Content, ShardMessage, ShardPipes};
 use crate::speakers::{ActiveSpeakerDetector, AudioForwardingDecision};
@@ -702,8 +703,8 @@ impl Sfu {
                 }
                 Ok(Output::Transmit(mut transmit)) => {
                     if !is_stun(&transmit.contents) {
-                        if let Some(report) = peer.ingress.correct_report(&transmit.contents) {
-                            transmit.contents = report.into();
+                        if let Some(corrected) = peer.ingress.correct_rtcp(&transmit.contents) {
+                            transmit.contents = corrected.into();
                         }
                         self.outbox.push(&transmit);
                         let (from, to) = (transmit.source, transmit.destination);
@@ -950,11 +951,6 @@ pub(crate) fn is_stun(bytes: &[u8]) -> bool {
 /// Return whether a datagram contains DTLS records (RFC 7983 § 7).
 fn is_dtls(bytes: &[u8]) -> bool {
     bytes.first().is_some_and(|first| (20..64).contains(first))
-}
-
-/// Return whether a datagram is an RTCP packet, by its packet type (RFC 5761 § 4).
-fn is_rtcp(bytes: &[u8]) -> bool {
-    matches!(bytes, [128..=191, 192..=223, ..])
 }
 
 impl From<RtcError> for NegotiationError {

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import sys
+
 import pytest
 from livekit.protocol.rtc import SignalResponse
 
-from harness.livekit.client import python_client
+from harness.livekit.client import process_client, python_client
 from harness.livekit.raw_client import joined, receive
-from harness.livekit.scenarios import FEATURES, ROOM, join
+from harness.livekit.scenarios import FEATURES, ROOM, join, livekit_url
 from harness.processes.node import running_node
+from harness.rtc.uplinks import assert_no_publisher_starves
 
 
 @pytest.mark.parametrize("feature", FEATURES)
@@ -36,3 +39,13 @@ async def test_livekit_active_speaker_updates_carry_the_audio_levels_of_a_loud_a
             await receive(ann, "speakers_changed")
             await mike.run("mute", "microphone", False)
             await receive(ann, "speakers_changed", has_levels)
+
+
+async def test_no_video_publisher_with_livekits_python_sdk_starves() -> None:
+    """The SDK offers an SSRC for FlexFEC. Feedback to an arbitrary SSRC of the offer would starve every second publisher."""
+    count = 16
+    program = [sys.executable, "-m", "harness.livekit.publishers"]
+    async with running_node(doors={"livekit": True}) as node, process_client(program, False) as publishers:
+        tokens = [node.token("lena", f"room-{number}") for number in range(count)]
+        await publishers.run("add_publishers", livekit_url(node), tokens)
+        await assert_no_publisher_starves(lambda: publishers.run("uplinks"), count)

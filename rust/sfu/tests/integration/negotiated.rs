@@ -2,6 +2,7 @@
 //!
 //! `forwarding` has the audio level and NACK for audio, and the tests of `dependencies.rs` have the dependency descriptor.
 
+use std::collections::HashSet;
 use std::time::Duration;
 
 use palaver_sfu::Event;
@@ -155,6 +156,22 @@ fn each_negotiated_line_has_its_effect() {
 fn no_effect_occurs_without_its_line() {
     let failed = NEEDED.iter().filter(|row| row.has_effect_without(&[row.line]));
     assert_eq!(failed.map(|row| (row.peer, row.line)).collect::<Vec<_>>(), []);
+}
+
+#[test]
+fn transport_feedback_names_the_stream_that_is_sent_and_no_unused_source() {
+    // str0m's choice depends on the order of a hash map, which differs for each call.
+    for loss in [0.0, 0.0, 0.03, 0.03] {
+        let mut call = TwoLinks::new(Layers::SingleWithUnusedSources, &[], &[]);
+        let sent = call.sender.rtc.direct_api().stream_tx_by_mid(call.sender.mid, None).unwrap().ssrc();
+        call.sender.line.loss = loss; // with loss, the unit also corrects the receiver reports
+        call.run(3.0);
+        let named = call.sender.rtcp.iter().filter_map(|rtcp| match rtcp {
+            Rtcp::Twcc(feedback) => Some(feedback.ssrc),
+            _ => None,
+        });
+        assert_eq!(named.collect::<HashSet<_>>(), HashSet::from([sent]));
+    }
 }
 
 #[test]

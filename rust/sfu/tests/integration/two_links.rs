@@ -33,6 +33,8 @@ pub(crate) const TRANSPORT_NUMBER: &str = "transport-wide-cc";
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Layers {
     Single,
+    /// One layer, in groups with 300 SSRCs that never send.
+    SingleWithUnusedSources,
     Rids,
     SourceGroup,
 }
@@ -116,9 +118,13 @@ impl Endpoint {
             changes.add_media(MediaKind::Video, direction, None, None, (layers == Layers::Rids).then_some(simulcast));
         let (offer, pending) = changes.apply().unwrap();
         let mut offer = offer.to_sdp_string();
+        let ssrc = offer.split("a=ssrc:").nth(1).and_then(|rest| rest.split(' ').next()).unwrap_or_default().to_owned();
         if layers == Layers::SourceGroup {
-            let ssrc = offer.split("a=ssrc:").nth(1).unwrap().split(' ').next().unwrap().to_owned();
             offer += &format!("a=ssrc:7 cname:low\r\na=ssrc-group:SIM 7 {ssrc}\r\n");
+        } else if layers == Layers::SingleWithUnusedSources {
+            for (unused, group) in (100..400).zip(["FEC-FR", "FEC", "DUP"].into_iter().cycle()) {
+                offer += &format!("a=ssrc:{unused} cname:unused\r\na=ssrc-group:{group} {ssrc} {unused}\r\n");
+            }
         }
         let is_offered = |line: &&str| !omitted.iter().any(|text| line.contains(text));
         let answer = sfu.answer(id, &offer.split_inclusive('\n').filter(is_offered).collect::<String>(), now).unwrap();
