@@ -21,6 +21,18 @@ from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 HERE = Path(__file__).parent
 
 
+@contextlib.asynccontextmanager
+async def _limited(step: str) -> AsyncIterator[None]:
+    """Cancel the block after `TIMEOUT_SECONDS`, and raise an AssertionError that names the step."""
+    try:
+        async with asyncio.timeout(TIMEOUT_SECONDS) as timeout:
+            yield
+    except TimeoutError as error:
+        if not timeout.expired():
+            raise
+        raise AssertionError(f"not within {TIMEOUT_SECONDS:g} s: {step}") from error
+
+
 class LiveKitClient:
     """Participant with one of LiveKit's SDKs. The commands are those of python_sdk.py."""
 
@@ -32,7 +44,8 @@ class LiveKitClient:
         await self.run("join", url, token, self._options | options)
 
     async def run(self, command: str, *arguments: Any) -> Any:
-        async with asyncio.timeout(TIMEOUT_SECONDS):
+        """Run a command, and return its result. Raise AssertionError if the SDK does not answer in time."""
+        async with _limited(f"the LiveKit command {command!r}"):
             return await self._run([command, *arguments])
 
     async def until(self, condition: Callable[[dict[str, Any]], object], what: str) -> dict[str, Any]:
@@ -41,7 +54,7 @@ class LiveKitClient:
 
         async def holds() -> object:
             nonlocal state
-            state = await self._run(["state"])
+            state = await self.run("state")
             return condition(state)
 
         try:
@@ -106,7 +119,9 @@ async def process_client(program: Sequence[str | Path], has_two_connections: boo
 
     async def run(command: list[Any]) -> Any:
         stdin.write(json.dumps(command).encode() + b"\n")
-        answer = json.loads(await stdout.readline())
+        line = await stdout.readline()
+        assert line, f"the program has ended before it answered the LiveKit command {command[0]!r}"
+        answer = json.loads(line)
         assert "error" not in answer, answer["error"]
         return answer["result"]
 
@@ -115,7 +130,8 @@ async def process_client(program: Sequence[str | Path], has_two_connections: boo
     finally:
         with contextlib.suppress(ProcessLookupError):
             process.kill()
-        await process.wait()
+        async with _limited(f"the end of {program}"):
+            await process.wait()
 
 
 @contextlib.asynccontextmanager
@@ -137,4 +153,5 @@ async def javascript_client(
         await page.add_script_tag(path=HERE / "page.js")
         yield PageClient(page, has_two_connections)
     finally:
-        await context.close()
+        async with _limited("the closing of the page with livekit-client"):
+            await context.close()
