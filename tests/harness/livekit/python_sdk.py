@@ -17,6 +17,8 @@ from typing import Any
 import numpy as np
 from livekit import rtc
 
+from harness.suite.waiting import wait_until
+
 SOURCES = {
     rtc.TrackSource.SOURCE_CAMERA: "camera",
     rtc.TrackSource.SOURCE_MICROPHONE: "microphone",
@@ -194,9 +196,13 @@ class Participant:
         )
 
     async def describe(self, name: str, metadata: str, attributes: dict[str, str]) -> None:
-        await self.room.local_participant.set_name(name)
-        await self.room.local_participant.set_metadata(metadata)
-        await self.room.local_participant.set_attributes(attributes)
+        # Each call also sends the SDK's copy of name and metadata, which may be outdated when the previous call returns.
+        me = self.room.local_participant
+        await me.set_name(name)
+        await wait_until(lambda: me.name == name, "the SDK has its new name")
+        await me.set_metadata(metadata)
+        await wait_until(lambda: me.metadata == metadata, "the SDK has its new metadata")
+        await me.set_attributes(attributes)
 
     async def say(self, text: str, topic: str, to: list[str], reliable: bool) -> None:
         me = self.room.local_participant
