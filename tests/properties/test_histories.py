@@ -15,7 +15,7 @@ from harness.histories.history_excuses import describe_excuses
 from harness.histories.history_faults import FAULTS
 from harness.histories.history_judge import judge
 from harness.histories.history_testbed import Scenario
-from harness.histories.simulated_histories import SimulatedTestbed, scenario_of, simulate, stable_member_order
+from harness.histories.simulated_histories import SimulatedTestbed, scenario_of, simulate
 
 QUICK_SEEDS = range(27)
 SLOW_SEEDS = range(27, 90)
@@ -46,12 +46,6 @@ def test_both_rooms_are_audited_after_each_fault() -> None:
         assert len(history.outages) == 2
         for outage in history.outages:
             assert any(outage.repaired < audit.sent < outage.ended for audit in history.audits)
-
-
-@pytest.fixture(autouse=True)
-def repeatable_histories():
-    with stable_member_order():
-        yield
 
 
 RARE_SEEDS = {

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable, Collection, Coroutine, Generator
-from contextlib import AbstractContextManager, suppress
+from contextlib import suppress
 from functools import partial
 from itertools import count
 from string import ascii_lowercase
 from typing import Any, Final
-from unittest.mock import patch
 
 import msgspec
 
@@ -22,7 +21,6 @@ from harness.simulation.nodes import Cluster, ClusterClient
 from harness.simulation.virtual_time import VirtualTime
 from palaver.client.codec import Codec
 from palaver.client.message_order import LateMessages, SentMessages
-from palaver.links.port import NodeIncarnation
 from palaver.protocol.methods.lease import MAX_HOLD_MS
 from palaver.rooms.observer import Observer, RoomChangeEvent
 from palaver.settings import Settings
@@ -46,19 +44,10 @@ def scenario_of(seed: int) -> Scenario:
     return Scenario(seed, rng.randint(2, 5), rng.choice(["serve", "refuse"]), tuple(faults), rng.random() < 0.25)
 
 
-def stable_member_order() -> AbstractContextManager[object]:
-    """Return a context in which sets of members have the same order in every process with the same PYTHONHASHSEED.
-
-    msgspec's hash includes the address of the class. A testbed must be created and used within one such context.
-    """
-    return patch.object(NodeIncarnation, "__hash__", lambda member: hash(member.node))
-
-
 def simulate(scenario: Scenario, testbed: SimulatedTestbed | None = None) -> list[History]:
     """Run a scenario, and return the history of each room. The same scenario gives the same histories."""
     if testbed is None:
-        with stable_member_order():
-            return simulate(scenario, SimulatedTestbed(scenario))
+        testbed = SimulatedTestbed(scenario)
     histories: list[History] = []
 
     async def run() -> None:

@@ -1,6 +1,6 @@
 """MemoryNetwork: simulated links between nodes in one process.
 
-The caller provides time and randomness, so the same seed gives the same history:
+The caller provides time and randomness, so the same seed and the same PYTHONHASHSEED give the same history:
 
     network = MemoryNetwork(later, random.Random(7))
     links = network.join("a", life=1)
@@ -33,6 +33,10 @@ DIAL_SECONDS: Final = (0.01, 0.1)
 """Range of the delay before two processes establish a link, in seconds."""
 SYSTEM_BYTES: Final = 1 << 20
 """Size of the simulated socket buffers per direction, in bytes."""
+
+# msgspec's hash includes the address of the class, so the order of a set of members would differ from process to process. With
+# this hash, the order depends only on PYTHONHASHSEED.
+NodeIncarnation.__hash__ = lambda member: hash(member.node)  # type: ignore[method-assign, assignment]
 
 
 class MemoryNetwork:

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import os
 import random
+import subprocess
+import sys
 from collections.abc import Callable
 from itertools import combinations
 
@@ -201,3 +204,23 @@ def test_simulated_inter_node_links_keep_their_invariants_under_random_faults(se
 
 def test_simulated_network_gives_the_same_event_history_for_the_same_random_seed() -> None:
     assert history(3) == history(3) != history(4)
+
+
+TAKEOVER = """
+from harness.simulation.memory_links import MemoryLinks
+from harness.simulation.nodes import Cluster
+
+send = MemoryLinks.send
+MemoryLinks.send = lambda links, to, message: print(links.me, to, bytes(message)) or send(links, to, message)
+cluster = Cluster(*"abcde")
+cluster.enter_at("a", "alice")
+cluster.kill(cluster.owner())
+cluster.advance(1.0)
+"""
+
+
+def test_simulated_cluster_sends_the_same_messages_in_every_process_with_the_same_hash_seed() -> None:
+    environment = os.environ | {"PYTHONHASHSEED": "0", "PYTHONPATH": os.pathsep.join(sys.path)}
+    first, second = (subprocess.check_output([sys.executable, "-c", TAKEOVER], env=environment) for _ in range(2))
+    assert len(first.splitlines()) > 100
+    assert first.splitlines() == second.splitlines()
