@@ -153,7 +153,6 @@ def log_in(
                 # With its real issue time, each resume would undo the decisions of moderators and of `on_join`.
                 claims = {"palaver_login": private, "orig_iat": 0}
                 token = node.plane.verifier.add_claims(running.make_token(**options), claims)
-                client.set_keepalives(client.may_reset and client.is_open)
                 client.bearer, client.may_reset = token, False  # a resume needs a new handshake, with the cookie
         except Exception:
             node.gateway.table.log_exception("authenticate has failed")

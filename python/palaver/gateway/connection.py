@@ -312,6 +312,7 @@ class WebSocketConnection(Outbox):
         "_state",
         "_table",
         "_transport",
+        "accepts_keepalives",
         "address",
         "authenticated",
         "bearer",
@@ -355,6 +356,8 @@ class WebSocketConnection(Outbox):
         """Whether the URL had `?room=`, by which a load balancer may have chosen this node."""
         self.may_reset = False
         """Whether the client can resume on this socket, so that a close with STATE_GAP only resets the socket."""
+        self.accepts_keepalives = False
+        """Whether the client expects keepalive notifications. Other clients may not expect notifications without `seq`."""
         self.fast_path: FastPathHandler | None = None
         self.wheel_slot = -1
         self.inbox: Inbox | None = None
@@ -550,8 +553,8 @@ class WebSocketConnection(Outbox):
             self._auth_deadline = now + seconds  # the token may be in a message that this node has not handled yet
         if now >= self._next_keepalive:
             self._next_keepalive = now + self._table.keepalive_seconds
-            if self.may_reset and self._reader.is_binary_known and self.authenticated:
-                self.set_keepalives(True)  # other clients may not expect notifications without `seq`
+            if self.accepts_keepalives and self._reader.is_binary_known and self.authenticated:
+                self.set_keepalives(True)
             is_alive = self._reader.take_activity() or self._is_reading_paused
             self._silent_checks = 0 if is_alive else self._silent_checks + 1
             match keepalive_action(self._silent_checks):
@@ -660,7 +663,8 @@ class WebSocketConnection(Outbox):
             return
         table = self._table
         successor = WebSocketConnection(table, self._transport, self.address, self.bearer, self.host)
-        successor.is_local, successor.may_reset, successor.binary = self.is_local, True, self.binary
+        successor.is_local, successor.binary = self.is_local, self.binary
+        successor.may_reset = successor.accepts_keepalives = True
         successor.descriptor, successor.tls = self.descriptor, self.tls
         successor._reader.continue_after(self._reader)
         del self._reader

@@ -107,6 +107,7 @@ class TransferredClient(Struct, frozen=True, tag="Client", array_like=True):
     messages: list[bytes]
     may_reset: bool = False
     tls: TlsState | None = None
+    accepts_keepalives: bool = False
 
 
 class SteeredSockets(Struct, frozen=True, tag="Steered", array_like=True):
@@ -216,7 +217,9 @@ class WorkerHandoff:
             return False  # the owner's drain only disconnects the clients that it had at its start
 
         def transfer(descriptor: int, tls: TlsState | None = None) -> bool:
-            client = _encode(TransferredClient(attached, messages, connection.may_reset, tls))
+            client = _encode(
+                TransferredClient(attached, messages, connection.may_reset, tls, connection.accepts_keepalives)
+            )
             return len(client) <= MAX_CLIENT_BYTES and self._send(worker.number, client, [descriptor])
 
         if connection.hand_over(transfer, with_tls=worker.tls_format == TLS_STATE_FORMAT):
@@ -390,6 +393,7 @@ class WorkerHandoff:
                 connection.close(CloseCode.SHUTDOWN, "this node is full")
                 return
             connection.bearer, connection.may_reset = attached.token, client.may_reset
+            connection.accepts_keepalives = client.accepts_keepalives or client.may_reset  # 0.8 sends only the latter
             self._signaling.connected(connection, attached.session, attached.last_seq, attached.room, attached.ticket)
             self._gateway.handle_messages(connection, client.messages)
 

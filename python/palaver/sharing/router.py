@@ -255,6 +255,7 @@ class RoomRouter:
         if self.roster.lacks_app and self.roster.is_settled:
             self.rooms.give_up_rooms()
         self.proxies.update_slow_clients()
+        self.proxies.send_keepalives(self._clock())
         self.proxies.caches.set_behind(self._plane.is_behind)
         self.ownership.release_unopened()
         self.ownership.census.tick()

@@ -121,6 +121,11 @@ def is_pausable(connection: Connection) -> TypeGuard[PausableConnection]:
     return hasattr(connection, "pause_reading")
 
 
+def accepts_keepalives(connection: Connection) -> bool:
+    """Return whether the connection is a socket at this node whose client expects keepalive notifications."""
+    return getattr(connection, "accepts_keepalives", False)
+
+
 class Span(Protocol):
     @property
     def traceparent(self) -> str:

@@ -114,10 +114,11 @@ async def test_client_resumes_without_a_new_tls_handshake_and_sends_its_message_
 @pytest.mark.default_timeouts
 @pytest.mark.soak
 @also_over_nats_for_soak
+@pytest.mark.parametrize("flags", [(), ("--set=cluster.link_timeout_seconds=5",)], ids=["usual", "heartbeats overdue"])
 async def test_clients_of_other_nodes_keep_their_sockets_when_the_owner_freezes(
-    tmp_path: Path, transport: tuple[str, ...]
+    tmp_path: Path, transport: tuple[str, ...], flags: tuple[str, ...]
 ) -> None:
-    with process_cluster(tmp_path, "abc", *transport, tolerates_stalls=False) as cluster:
+    with process_cluster(tmp_path, "abc", *transport, *flags, tolerates_stalls=False) as cluster:
         owner, *homes = cluster.nodes.values()
         room = await asyncio.to_thread(open_room_at, owner)
         async with (

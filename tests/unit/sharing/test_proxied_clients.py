@@ -59,6 +59,17 @@ def test_clients_node_answers_heartbeats_while_it_looks_for_the_room_owner() -> 
     assert client.result(waiting)["t"] == 2
 
 
+def test_heartbeat_that_arrives_with_another_request_does_not_wait_for_the_room_owner() -> None:
+    cluster, client = without_a_way()
+    cluster.advance(1.6 + 1.4)
+    requests = {"id": 8, "method": "roomInfo", "params": {}}, {"id": 9, "method": "heartbeat", "params": {"t": 1}}
+    client.receive(*(msgspec.json.encode({"jsonrpc": "2.0", **request}) for request in requests))
+    assert [*client.replies] == [9]
+    cluster.advance(3.0)
+    with pytest.raises(Refusal, match="unavailable"):
+        client.result(8)
+
+
 def test_client_proxy_tracks_unanswered_batches_and_invalid_requests_but_no_notifications() -> None:
     bookmark = ResumePoint("s", binary=False)
     batch = b'[{"jsonrpc":"2.0","id":1,"method":"m"},{"jsonrpc":"2.0","id":"x","method":"m"},7]'

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import partial
-from itertools import accumulate
+from itertools import accumulate, compress
 from typing import Final
 
 from msgspec import UNSET
@@ -17,7 +17,7 @@ from msgspec import UNSET
 from palaver.links.port import CallSoon, Links, NodeIncarnation
 from palaver.native import ClientProxy, ClientTrafficLink, HeartbeatReplyCache, HeartbeatReplyContext
 from palaver.protocol.close_codes import CloseCode
-from palaver.protocol.codec import JSON, MSGPACK, split_frames
+from palaver.protocol.codec import JSON, KEEPALIVE_FRAMES, MSGPACK, split_frames
 from palaver.protocol.errors import ProtocolError, Retry
 from palaver.sharing import wire
 from palaver.sharing.client_links import ClientTrafficLinks
@@ -25,7 +25,7 @@ from palaver.sharing.clients.resume_point import ResumePoint, tracked_frames
 from palaver.sharing.ownership import Ownership
 from palaver.signaling.message import answer_heartbeat, as_heartbeat
 from palaver.signaling.message_handler import SignalingMessageHandler
-from palaver.signaling.ports import Connection, ForwardedClient
+from palaver.signaling.ports import Connection, ForwardedClient, accepts_keepalives
 
 RETRY_MS: Final = 500
 MAX_BUFFERED_BYTES: Final = 4 << 20
@@ -38,6 +38,9 @@ acknowledged events. This node answers all other heartbeats itself."""
 MIN_HEARTBEAT_SECONDS: Final = 1.0
 """Minimum interval between heartbeats that this node answers itself, in seconds. More frequent ones go to the room's owner,
 which enforces the rate limits."""
+OVERDUE_SECONDS: Final = 0.25
+"""Interval between two checks for heartbeats that a room's owner has not answered, in seconds. A client gets a keepalive at the
+second check. Clients leave a node 1.5 s after a heartbeat, and browsers after 0.7 s if their media have stopped."""
 
 ProcessHandoff = Callable[[NodeIncarnation, wire.ClientAttached, Connection, list[bytes]], bool]
 """Function that passes a client with its socket and buffered messages to another process on this machine.
@@ -113,6 +116,11 @@ class ClientProxies:
         self._proxies: dict[int, _ProxiedClient] = {}
         self._slow: set[int] = set()
         """Connection ids of the clients that their rooms' owners must treat as slow."""
+        self._unanswered: dict[_ProxiedClient, dict[int | str | None, bytes]] = {}
+        """`ResumePoint.unanswered` of the clients that accept keepalives, so that a check runs no Python for idle clients."""
+        self._unanswered_checks: dict[tuple[_ProxiedClient, object], int] = {}
+        """Number of checks at which a forwarded request was unanswered, by client and request id."""
+        self._next_check = 0.0
 
     def __len__(self) -> int:
         return len(self._proxies)
@@ -124,6 +132,8 @@ class ClientProxies:
 
     def forward(self, client: ForwardedClient) -> None:
         proxy = self._proxies[client.connection.id] = _ProxiedClient(client, self.caches)
+        if accepts_keepalives(proxy.connection):
+            self._unanswered[proxy] = proxy.resume_point.unanswered
         proxy.connection.fast_path = None  # the fast path led to peers in a previous room
         is_routed = self.is_routed(proxy.connection)
         find = partial(self.ownership.find, proxy.room, partial(self._owner_found, proxy), is_routed=is_routed)
@@ -191,6 +201,7 @@ class ClientProxies:
 
     def _forget(self, proxy: _ProxiedClient) -> None:
         del self._proxies[proxy.connection.id]
+        self._unanswered.pop(proxy, None)
         self._slow.discard(proxy.connection.id)
 
     def received_together(self, connection: Connection, messages: list[bytes]) -> None:
@@ -198,8 +209,8 @@ class ClientProxies:
         if proxy is None:
             return
         if proxy.owner is None:
-            if len(messages) > 1 or not self._answer_heartbeat(proxy, messages[0]):
-                proxy.buffered.add(connection, messages)
+            if others := [message for message in messages if not self._answer_heartbeat(proxy, message)]:
+                proxy.buffered.add(connection, others)
                 self.signaling.sessions.turns.prioritize(proxy.room)
             return
         if len(messages) == 1 and (reply := proxy.heartbeats.answer(messages[0])) is not None:
@@ -216,6 +227,21 @@ class ClientProxies:
             return False
         answer_heartbeat(proxy.connection, heartbeat, last_seq, self.signaling.wall())
         return True
+
+    def send_keepalives(self, now: float) -> None:
+        """Show the clients whose heartbeats wait for a room's owner that this node is alive. Must be called at every tick.
+
+        A link outlasts a frozen owner for longer than clients wait for a reply. They would leave this node, and gain nothing.
+        """
+        if now < self._next_check:
+            return
+        self._next_check, earlier = now + OVERDUE_SECONDS, self._unanswered_checks
+        self._unanswered_checks = {}
+        for proxy in compress(self._unanswered, self._unanswered.values()):
+            for id, message in self._unanswered[proxy].items():
+                checks = self._unanswered_checks[proxy, id] = earlier.get((proxy, id), 0) + 1
+                if checks == 2 and as_heartbeat(proxy.connection, message) is not None:
+                    proxy.connection.send_frame(KEEPALIVE_FRAMES[proxy.connection.binary])
 
     def disconnected(self, connection: Connection, code: int) -> None:
         proxy = self._proxies.get(connection.id)
