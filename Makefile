@@ -7,6 +7,8 @@ export MATURIN_NO_INSTALL_RUST := 1
 export PIP_DISABLE_PIP_VERSION_CHECK := 1
 # Let Python cache its bytecode. The tests start hundreds of processes, and each would otherwise compile its modules.
 export PYTHONDONTWRITEBYTECODE :=
+# .ci/run installs the programs that Debian lacks there.
+export PATH := $(PATH):$(CURDIR)/target/programs/bin
 
 PACKAGE_LISTS := pyproject.toml tests/locks/tools.txt
 RUST_LOG = target/$(@:.%=%).log

@@ -16,7 +16,9 @@ from typing import Any
 import pytest
 import typer
 
+from benches.targets import BENCHMARKS
 from compat.surface import NODE_PACKAGES, PACKAGES, exported
+from harness.suite.slices import SLICES
 from palaver import core
 from palaver.app import RunningNode
 from palaver.cli.app import build_app
@@ -236,7 +238,8 @@ def test_only_the_pages_about_upgrades_and_benchmarks_name_earlier_releases(page
 @EVERY_PAGE
 def test_every_documented_make_target_exists(page: Path) -> None:
     targets = set(re.findall(r"^([a-z-]+):", (ROOT / "Makefile").read_text(), re.MULTILINE))
-    told = {name for line in code(page) for name in re.findall(r"^\s*make ([a-z][a-z-]*)", line)}
+    targets |= {*BENCHMARKS, *(f"soak-{name}" for name in SLICES)}
+    told = {name for line in code(page) for name in re.findall(r"^\s*make ([a-z][a-z-]*)(?![\w-])", line)}
     assert told <= targets
 
 

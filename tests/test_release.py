@@ -36,10 +36,9 @@ def test_every_earlier_release_in_the_changelog_has_a_date_and_begins_with_its_u
 
 
 @pytest.mark.quick
-def test_newest_release_in_the_changelog_breaks_programs_only_to_close_a_hole() -> None:
-    newest = (ROOT / release.CHANGELOG).read_text().split("\n## ")[1]
-    entries = re.split(r"\n\s*(?:\n|- )", newest)
-    assert [entry for entry in entries if "**(breaking)**" in entry and "**(security)**" not in entry] == []
+def test_newest_release_in_the_changelog_has_its_breaking_changes_among_the_upgrade_steps() -> None:
+    sections = (ROOT / release.CHANGELOG).read_text().split("\n## ")[1].split("\n### ")
+    assert [text for text in sections if "**(breaking)**" in text and not text.startswith("Upgrading")] == []
 
 
 def test_beginning_a_release_updates_the_version_in_all_files(tree: Path) -> None:

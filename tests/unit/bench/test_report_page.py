@@ -52,7 +52,7 @@ def test_benchmark_thresholds_appear_in_the_terminal_but_not_in_the_manual(
     manual: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     for _ in range(2):  # the second run replaces the table of the first
-        report(manual, "--write")
+        report(manual, "--write", "--check-bars")
         assert manual.read_text("utf-8") == WRITTEN
     output = capsys.readouterr().out
     assert "| ≤ 2 | ≤ 1.5 | missed |" in output
@@ -136,6 +136,17 @@ def test_make_bench_page_continues_after_a_failure_and_names_the_benchmarks_to_r
     output = capsys.readouterr().out
     assert re.findall(r"^\| (\w+) \| (FAILED|done)", output, re.MULTILINE) == [("first", "FAILED"), ("second", "done")]
     assert 'make bench-page ARGS="first"' in output
+
+
+@pytest.mark.parametrize(("options", "has_bars"), [([], False), (["--check-bars"], True)])
+def test_benchmark_shows_its_bars_only_on_request(
+    options: list[str], has_bars: bool, capsys: pytest.CaptureFixture[str]
+) -> None:
+    rows, chosen = [page.row_with_verdict("join", 3, "g", 2, 1)], page.options("").parse_args(options)
+    statuses = page.print_results(rows, chosen), page.report(page.Section("costs", "", rows), chosen)
+    output = capsys.readouterr().out
+    assert (output.count("| join | 3 |"), output.count("| bar | goal | verdict |")) == (2, 2 * has_bars)
+    assert statuses == (page.BAR_MISSED * has_bars,) * 2
 
 
 def test_benchmark_without_a_table_says_that_it_writes_nothing(capsys: pytest.CaptureFixture[str]) -> None:
