@@ -28,11 +28,13 @@ class ExpectedFailure(msgspec.Struct, forbid_unknown_fields=True):
     corrected: str = ""
     closed: str = ""
     faulty: str = ""
+    improved: str = ""
     internal: str = ""
 
     def __post_init__(self) -> None:
-        if not self.pairings or sum(map(bool, (self.corrected, self.closed, self.faulty, self.internal))) != 1:
-            raise ValueError("an exception needs a pairing, and one of `corrected`, `closed`, `faulty` and `internal`")
+        reasons = self.corrected, self.closed, self.faulty, self.improved, self.internal
+        if not self.pairings or sum(map(bool, reasons)) != 1:
+            raise ValueError("an exception needs a pairing, and exactly one reason")
 
 
 class ExceptionsFile(msgspec.Struct, forbid_unknown_fields=True):
@@ -98,7 +100,9 @@ SAMPLES: dict[str, tuple[Pairing, list[str]]] = {
 }
 """Pairing and patterns of the tests that CI runs, by kind. The patterns cover much public behaviour in little processor time."""
 PRODUCTION_GUIDE = "tests/browser/test_production_page.py::*"
-PARALLEL_TESTS = "not (release or soak or newest or default_timeouts or shaped_link or measured_gaps)"
+LONG_TESTS = "release"
+"""Markers of the last release's tests that its CI leaves out. Releases after 0.8 need "release or soak"."""
+PARALLEL_TESTS = f"not ({LONG_TESTS} or newest or default_timeouts or shaped_link or measured_gaps)"
 CLIENT_FOLDERS = ("tests/browser", *(f"tests/integration/{name}" for name in ("admin", "agents", "client")))
 """Folders whose tests use a client library in the way of a user's program."""
 
@@ -128,7 +132,7 @@ def test_sample_of_the_last_release_passes(kind: str, pytestconfig: pytest.Confi
 
 @pytest.mark.default_timeouts
 def test_production_guide_of_the_last_release_leads_to_a_working_cluster(pytestconfig: pytest.Config) -> None:
-    assert_pass(pytestconfig, "package", [PRODUCTION_GUIDE], "not (release or soak)")
+    assert_pass(pytestconfig, "package", [PRODUCTION_GUIDE], f"not ({LONG_TESTS})")
 
 
 @pytest.mark.parametrize("pairing", ["package", "clients"])
@@ -150,6 +154,6 @@ def test_each_exception_names_a_test_that_still_fails(pairing: Pairing) -> None:
 def test_all_black_box_tests_of_the_last_release_pass(
     pairing: Pairing, folder: str, pytestconfig: pytest.Config
 ) -> None:
-    # Soak tests repeat a behaviour, except that only they run some of the deployment commands. Release 0.8 marks them `release`.
-    markers = "not newest" if folder.endswith("/deployment") else "not (newest or release or soak)"
+    # The long tests repeat a behaviour, except that only they run some of the deployment commands.
+    markers = "not newest" if folder.endswith("/deployment") else f"not (newest or {LONG_TESTS})"
     assert_pass(pytestconfig, pairing, [f"{folder}/*"], markers)

@@ -27,6 +27,7 @@ import msgspec
 import pytest
 
 import palaver
+from harness.deployment import containers
 from harness.processes import node as harness_node
 from harness.processes.process import NodeProcess
 from harness.suite.skips import EXPECTED_SKIPS
@@ -212,6 +213,7 @@ def pytest_configure(config: pytest.Config) -> None:
     for name in PLAN["internal_imports"]:
         _stub_if_removed(name)
     harness_node.RunningNode = OpaqueRunningNode
+    containers.SYSTEM_FOLDERS.append(str(Path(PLAN["todays_package"]).parent))  # the virtual environment imports from there
     if PLAN["package"] != PLAN["todays_package"]:
         harness_node.SignalingNode = TodaysNode
     EXPECTED_SKIPS[LOOKS_INSIDE] = (
