@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Any, Final
 
 START_SECONDS: Final = 20.0
-"""Age up to which a worker counts as starting, in seconds."""
+"""Age up to which a worker counts as starting, in seconds, measured when this worker begins to stop."""
 RESPAWN_SECONDS: Final = 7.0
 """Time in which a running master starts the replacement of a worker, in seconds. uvicorn may first wait 5 s for
 the ended worker's health check. A stop of the master ends this wait at once."""
@@ -31,6 +31,8 @@ class WebMaster:
     def __init__(self, server: Any) -> None:
         self.pid, self._server = os.getppid(), server
         self._respawns_by: float | None = None
+        self._stopping_since: float | None = None
+        """Time at which this worker first looked for a starting one, in seconds since the boot."""
         self._listeners = {
             descriptor: target
             for descriptor in (listener.fileno() for listener in getattr(server, "sockets", ()))
@@ -47,7 +49,17 @@ class WebMaster:
             if siblings or self._respawns_by is None:
                 self._respawns_by = time.monotonic() + RESPAWN_SECONDS
             return time.monotonic() < self._respawns_by
-        return any(ticks > start_ticks(os.getpid()) and _age(ticks) < START_SECONDS for ticks in siblings)
+        return any(map(self._is_starting, siblings))
+
+    def send_heartbeat(self) -> None:
+        """Keep gunicorn from killing this worker, whose own heartbeats end when it begins to stop."""
+        if notify := getattr(self._server, "notify", None):
+            notify()
+
+    def _is_starting(self, ticks: int) -> bool:
+        self._stopping_since = self._stopping_since or time.clock_gettime(time.CLOCK_BOOTTIME)
+        age = self._stopping_since - ticks / os.sysconf("SC_CLK_TCK")
+        return ticks > start_ticks(os.getpid()) and age < START_SECONDS
 
     def _keeps_several_workers(self) -> bool:
         # Without a signal, uvicorn's worker ends by itself, after --limit-max-requests.
@@ -68,10 +80,6 @@ class WebMaster:
 def start_ticks(pid: int) -> int:
     """Return the start time of a process, in clock ticks since the boot (proc_pid_stat(5)). Raise OSError."""
     return int(Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[19])
-
-
-def _age(ticks: int) -> float:
-    return time.clock_gettime(time.CLOCK_BOOTTIME) - ticks / os.sysconf("SC_CLK_TCK")
 
 
 def _command(pid: int) -> bytes:

@@ -31,6 +31,7 @@ from palaver.gossip.invitation import invite_founding_node
 from palaver.net.listening import reserve_port
 from palaver.node import SignalingNode
 from palaver.node.state_lock import StateLock, can_lock
+from palaver.rooms.session_manager import MAX_GRACE_EXTENSION_SECONDS
 from palaver.settings import Settings, Worker
 from palaver.settings.domain import read_or_create_secret
 from palaver.settings.workers import gossip_port
@@ -41,7 +42,7 @@ log = logging.getLogger(__name__)
 POLL_SECONDS: Final = 0.1
 LINK_SECONDS: Final = 5.0
 WAIT_SECONDS: Final = 20.0
-"""Maximum wait for a predecessor or a successor, in seconds. gunicorn kills a silent worker after 30 s."""
+"""Maximum wait for a predecessor, in seconds. gunicorn kills a starting worker after 30 s."""
 _ordinals: Final[set[int]] = set()
 """Ordinals of this process's nodes. If a program embeds two nodes, each joins its counterparts in the other workers."""
 
@@ -65,6 +66,8 @@ class WebWorker:
         self._server, self._stack, self._turn = server, stack, stack.enter_context(ExitStack())
         self._master, self._number, self._is_ending = WebMaster(server), 0, False
         self._record = WorkerRecord(0)
+        self._silent_since: dict[str, float] = {}
+        """Times since which other workers have had no link with this one, by node id."""
         self._directory = directory = Path(tempfile.gettempdir(), f"palaver-{os.geteuid()}")
         directory.mkdir(mode=0o700, exist_ok=True)
         if directory.lstat().st_uid != os.geteuid() or directory.lstat().st_mode & 0o077:
@@ -117,6 +120,7 @@ class WebWorker:
     async def on_start(self, node: SignalingNode, start_application: Callable[[], Awaitable[None]]) -> None:
         """Give up the turn while the application's lifespan starts, and then take the running workers as seeds."""
         self._turn.close()
+        node.plane.is_changing_workers = True
         await start_application()
         await _wait_until(lambda: _try_lock(self._path("turn"), self._turn))
         if isinstance(node.cluster, ClusterMember):
@@ -142,7 +146,10 @@ class WebWorker:
             if node.settings.cluster.port:
                 await _wait_until(lambda: _try_lock(self._path("turn"), self._turn))
             await _wait_until(lambda: all(each.node_id in rooms.statuses() for each in self._running()), LINK_SECONDS)
+            self._report_silent_workers(node)
             self._publish(node, is_stopping=False)
+            node.plane.sessions.resumes_delayed_at = time.monotonic()  # a quick start may have had no tick
+        node.plane.is_changing_workers = False
         task = asyncio.create_task(self._run(node), name="web worker")
         try:
             yield
@@ -157,23 +164,44 @@ class WebWorker:
             if self._number and node.rooms and node.rooms.has_started and _try_lock(self._path("first"), self._stack):
                 await node.take_over_vote()
                 await node.become_first_worker()
+            with ExitStack() as turn:
+                if not (self._number and node.rooms and node.rooms.has_started and node.rooms.router.has_recent_loss):
+                    self._silent_since.clear()
+                elif _try_lock(self._path("turn"), turn):
+                    self._report_silent_workers(node)
             await asyncio.sleep(POLL_SECONDS)
         if self._number:
             if not self._try_to_stop(node):
                 log.info("this worker keeps its rooms until another one can take them")
-                await _wait_until(lambda: self._try_to_stop(node), WAIT_SECONDS)
+                node.plane.is_changing_workers = True
+                await _wait_until(lambda: self._try_to_stop(node), _longest_absence_seconds(node))
+                node.plane.is_changing_workers = False
             await node.ports.close()
             node.gateway.stop_listening()
         node.begin_drain(0.0 if node.is_alone else None)
+
+    def _report_silent_workers(self, node: SignalingNode) -> None:
+        """Count running workers without a link as just lost, so that their clients keep trying to resume. Needs the turn.
+
+        A stalled worker may have the only copy of a room, and a new worker would tell its clients to join again.
+        """
+        if node.rooms is None or not node.rooms.has_started:
+            return
+        now = time.monotonic()
+        silent = {record.node_id for record in self._running() if not record.is_stopping} - node.rooms.statuses().keys()
+        self._silent_since = {node_id: self._silent_since.get(node_id, now) for node_id in silent}
+        for node_id, since in self._silent_since.items():
+            if now < since + MAX_GRACE_EXTENSION_SECONDS:
+                node.rooms.router.roster.lost_at[node_id] = now
 
     def _try_to_stop(self, node: SignalingNode) -> bool:
         """Return False while this worker must keep the rooms for a new one. gunicorn stops all old workers at once."""
         assert node.rooms is not None, "a worker is in a cluster"
         if not node.rooms.has_started:  # the node is displaced, or its gossip port is taken
             return True
+        self._master.send_heartbeat()
         if not _try_lock(self._path("turn"), self._turn):
             return False
-        node.plane.sessions.resumes_delayed_at = time.monotonic()  # no worker may accept clients at present
         router = node.rooms.router
         others = [each for each in self._running() if each.node_id != router.links.me.node]
         has_successor = any(each.node_id in router.roster.eligible and not each.is_stopping for each in others)
@@ -205,6 +233,11 @@ class WebWorker:
                 if not _try_lock(path, stack) and path.name.startswith(f"{self._group}."):
                     contents.append(path.read_bytes())
         return [msgpack.decode(content, type=WorkerRecord) for content in contents if content]
+
+
+def _longest_absence_seconds(node: SignalingNode) -> float:
+    """Return the longest time for which a seat is kept while its client cannot get through."""
+    return node.settings.rooms.grace_ms / 1000 + MAX_GRACE_EXTENSION_SECONDS
 
 
 def _try_lock(path: Path, stack: ExitStack) -> bool:

@@ -434,7 +434,7 @@ def overload_metrics(overload: OverloadMonitor, plane: SignalingPlane) -> list[M
         "background_rooms": (turns.background_rooms, "Number of rooms whose takeover or replication waits."),
         "delays_resumes": (
             float(plane.delays_resumes),
-            "Whether the node is so far behind that the cluster prolongs grace periods.",
+            "Whether the cluster prolongs grace periods, because the node is far behind or its web server changes workers.",
         ),
     }
     delays: dict[tuple[str, ...], float] = {("requests",): turns.delay_seconds, ("offers",): plane.offer_delay_seconds}

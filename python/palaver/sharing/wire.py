@@ -214,7 +214,7 @@ class NodeStatus(Message, frozen=True, tag="Standing"):
     spare_sessions: int = 0
     """Lower bound of the sessions that the sender can still accept; 0 only at `limits.sessions` or `limits.rooms`."""
     delays_resumes: bool = False
-    """Whether the sender is so far behind that clients may not get through to resume. All owners then keep their seats."""
+    """Whether clients may not get through to the sender to resume. All owners then keep their seats."""
     is_media_overloaded: bool = False
     """Whether all threads of the sender's media engine are overloaded."""
     engine_addresses: tuple[str, ...] = ()

@@ -112,8 +112,10 @@ class SignalingPlane:
         """
         self.is_behind = False
         """Whether work waits at this node or at a member, so that heartbeats should cause none."""
+        self.is_changing_workers = False
+        """Whether clients may be waiting at a web server's port until a new worker accepts them."""
         self.delays_resumes = False
-        """Whether this node has been behind for so long that clients may not get through to resume."""
+        """Whether clients may not get through to resume, because this node is changing workers or has long been behind."""
         self._recovered_at = self._kept_up_at = clock()
         """Latest times at which no takeover waited, and at which no work at all waited."""
         self.cluster_clock = ClusterClock(wall, clock)
@@ -278,7 +280,7 @@ class SignalingPlane:
         self.is_behind = self._kept_up_at < now or pressure.does_member_delay_resumes
         self.messages.fast_paths.set_behind(self.is_behind)
         self.messages.send_keepalives()
-        self.delays_resumes = now - self._kept_up_at >= RESUME_DELAY_SECONDS
+        self.delays_resumes = self.is_changing_workers or now - self._kept_up_at >= RESUME_DELAY_SECONDS
         if self.delays_resumes or pressure.does_member_delay_resumes:
             sessions.resumes_delayed_at = now
         measured: dict[OverloadCause, float] = {

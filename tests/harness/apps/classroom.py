@@ -1,4 +1,4 @@
-"""The classroom of the manual in a web server with four workers, and its pupils."""
+"""The classroom of the manual in a web server with several workers, and its pupils."""
 
 from __future__ import annotations
 
@@ -33,14 +33,23 @@ async def owner(node, caller):
 
 
 @asynccontextmanager
-async def classroom(kind: str, directory: Path, *options: str, tolerates_stalls: bool = True):
+async def classroom(
+    kind: str,
+    directory: Path,
+    *options: str,
+    tolerates_stalls: bool = True,
+    workers: int = 4,
+    grace_ms: int | None = None,
+):
     defaults = {"media.addresses": LOOPBACK}
     if tolerates_stalls:
         defaults |= {"cluster.link_timeout_seconds": LONG_LINK_TIMEOUT_SECONDS, "rooms.grace_ms": 60_000}
+    if grace_ms is not None:
+        defaults |= {"rooms.grace_ms": grace_ms}
     (directory / "wrapper.py").write_text(WRAPPER.format(defaults=defaults))
     environ = {"SESSION_SECRET": "only for tests", "PYTHONPATH": str(FOLDER)}
-    async with web_server(kind, "wrapper:api", directory, *options, workers=4, **environ) as server:
-        await server.wait_for_workers(4)
+    async with web_server(kind, "wrapper:api", directory, *options, workers=workers, **environ) as server:
+        await server.wait_for_workers(workers)
         yield server
 
 
@@ -55,11 +64,11 @@ def pupil(server: WebServer, cookie: str):
 
 
 @asynccontextmanager
-async def full_class(server: WebServer):
-    """Yield the teacher's client, and those of 100 pupils. At the end, check that each has kept its seat, and has only one."""
+async def full_class(server: WebServer, size: int = 100):
+    """Yield the teacher's client, and those of the pupils. At the end, check that each has kept its seat, and has only one."""
     async with AsyncExitStack() as stack:
         clients, departures = [], []
-        for name in ("teacher", *(f"pupil{number}" for number in range(100))):
+        for name in ("teacher", *(f"pupil{number}" for number in range(size))):
             clients.append(await stack.enter_async_context(pupil(server, await log_in(server, name))))
             await clients[-1].join("maths")
         teacher, *pupils = clients

@@ -277,6 +277,24 @@ async def test_vote_outlasts_killed_workers_and_reloads_after_which_a_new_contai
             await check(lessons)
 
 
+SLOW_START = """
+import time
+
+os.register_at_fork(after_in_child=lambda: time.sleep(18 * os.path.exists(os.environ["TMPDIR"] + "/slow")))
+"""
+"""Code that delays the start of workers for longer than the grace period, once their container has the file `slow`."""
+
+
+@soak
+async def test_seats_outlast_simultaneous_reloads_in_which_one_container_starts_slowly(tmp_path):
+    async with web_service(tmp_path, GUNICORN, RECIPE + SLOW_START) as service:
+        slow, _ = service.start(), service.start()
+        async with open_lessons(service) as lessons:
+            Path(slow.variables["TMPDIR"], "slow").touch()
+            await reload_all(service)
+            await check(lessons)
+
+
 async def reload_all(service: Service) -> None:
     old = {container: service.pids(container) - {container.process.pid} for container in service.running}
     for container in old:

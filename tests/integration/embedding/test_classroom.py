@@ -17,9 +17,36 @@ from harness.apps.classroom import (
     move_hands,
     pupil,
 )
+from harness.suite.waiting import wait_until
 from palaver.client import RequestRefused
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
+
+SLOW_START = """
+import time
+
+ready_at = time.monotonic() + {seconds}  # gunicorn reads this file again at a reload
+
+def post_fork(server, worker):
+    if worker.age > server.num_workers:
+        time.sleep(max(0, ready_at - time.monotonic()))
+"""
+"""Configuration of gunicorn whose workers start slowly after a reload."""
+STALLED_PREDECESSOR = """
+import logging, os, signal, time
+
+def stall(record):
+    if "keeps its rooms" in record.msg:
+        open("stalled", "w").close()
+        os.kill(os.getpid(), signal.SIGSTOP)
+
+def post_fork(server, worker):
+    (log := logging.getLogger("palaver.app.web_workers")).setLevel("INFO")
+    log.addFilter(stall)
+    while worker.age > 1 and not os.path.exists("stalled"):
+        time.sleep(0.01)
+"""
+"""Configuration of gunicorn whose only worker stalls at a reload, before its replacement starts."""
 
 
 def test_classroom_has_fewer_than_100_lines():
@@ -62,3 +89,43 @@ async def test_no_hand_and_no_seat_is_lost_or_doubled_while_gunicorn_reloads(kin
         await reload
         await move_hands(teacher, pupils, up=up)
         assert "Traceback" not in server.log
+
+
+@pytest.mark.default_timeouts
+@pytest.mark.parametrize(
+    ("kind", "workers", "grace_ms", "seconds"),
+    [
+        ("uvicorn-worker", 2, 2_000, 3),
+        pytest.param(
+            "uvicorn-worker", 2, None, 35, marks=pytest.mark.soak
+        ),  # gunicorn kills a silent worker after 30 s
+        pytest.param("gunicorn", 1, None, 25, marks=pytest.mark.soak),
+    ],
+)
+async def test_hands_and_seats_outlast_a_reload_whose_workers_start_slowly(kind, workers, grace_ms, seconds, tmp_path):
+    (tmp_path / "gunicorn.conf.py").write_text(SLOW_START.format(seconds=seconds))
+    async with (
+        classroom(kind, tmp_path, "--preload", tolerates_stalls=False, workers=workers, grace_ms=grace_ms) as server,
+        full_class(server, 10) as (teacher, pupils),
+    ):
+        await move_hands(teacher, pupils, up=True)
+        await server.reload()
+        assert len((await teacher.call("app.hands"))["hands"]) == len(pupils)
+        await move_hands(teacher, pupils, up=False)
+
+
+async def test_hands_and_seats_outlast_a_reload_in_which_the_old_worker_stalls(tmp_path):
+    (tmp_path / "gunicorn.conf.py").write_text(STALLED_PREDECESSOR)
+    async with (
+        classroom("uvicorn-worker", tmp_path, "--preload", workers=1) as server,
+        full_class(server, 2) as (teacher, pupils),
+    ):
+        await move_hands(teacher, pupils, up=True)
+        (old,), seat, attempts = server.workers(), teacher.room.you.id, []
+        teacher.on("reconnecting", attempts.append)
+        reload = asyncio.create_task(server.reload())
+        await wait_until(lambda: "unreachable" in str(attempts) or teacher.room.you.id != seat)
+        os.kill(old, signal.SIGCONT)
+        await reload
+        assert len((await teacher.call("app.hands"))["hands"]) == len(pupils)
+        await move_hands(teacher, pupils, up=False)

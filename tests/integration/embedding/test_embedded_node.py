@@ -311,7 +311,7 @@ async def test_cancelled_node_delivers_the_closing_events_after_a_slow_drain_or_
     async def record(node, event):
         events.append(event["event"])
         if (event["event"], obstacle) == ("participant_left", "stall"):
-            time.sleep(CANCEL_SECONDS)  # noqa: ASYNC251 - the process gets no processor
+            time.sleep(CANCEL_SECONDS)  # the process gets no processor
 
     async def program(clients):
         async with embed(app, NO_MEDIA) as node:
