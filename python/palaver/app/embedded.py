@@ -8,7 +8,7 @@ import sys
 import threading
 import traceback
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import AsyncExitStack, ExitStack, asynccontextmanager
+from contextlib import AbstractContextManager, AsyncExitStack, ExitStack, asynccontextmanager, nullcontext
 from contextvars import copy_context
 from functools import partial
 from pathlib import Path
@@ -207,6 +207,15 @@ async def _create_with_lock(
     return node, running
 
 
+def _shield_from_anyio() -> AbstractContextManager[object]:
+    """Return a context in which a cancelled scope of AnyIO does not cancel the current task again in every turn of the loop.
+
+    Such a busy loop can keep the GIL from the thread of the event journal for a second, while the last events wait.
+    """
+    anyio = sys.modules.get("anyio")
+    return nullcontext() if anyio is None else anyio.CancelScope(shield=True)
+
+
 class NodeTask:
     """Task that starts, runs and closes a node. A cancellation of the program's task cannot interrupt the node's cleanup."""
 
@@ -238,7 +247,8 @@ class NodeTask:
         cancellation: asyncio.CancelledError | None = None
         while not self._task.done():
             try:
-                await asyncio.wait({self._task})
+                with nullcontext() if deadline is None else _shield_from_anyio():
+                    await asyncio.wait({self._task})
             except asyncio.CancelledError as error:
                 cancellation = error
                 deadline = deadline or loop.call_later(CANCEL_SECONDS, self._abort)

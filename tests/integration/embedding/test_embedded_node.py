@@ -329,7 +329,13 @@ async def test_cancelled_node_delivers_the_closing_events_after_a_slow_drain_or_
 
 
 async def test_cancelled_scope_of_anyio_still_delivers_the_closing_events():
-    app, events = recording_app()
+    app, events, cancellations, task = App(), [], [], asyncio.current_task()
+
+    @app.on_event
+    async def record(node, event):
+        events.append(event)
+        cancellations.append(task.cancelling())
+
     async with nothing_left():
         with anyio.CancelScope() as scope:
             async with embed(app, NO_MEDIA) as node:
@@ -338,6 +344,7 @@ async def test_cancelled_scope_of_anyio_still_delivers_the_closing_events():
                 scope.cancel()
                 await asyncio.Event().wait()
     assert scope.cancelled_caught and events[-1]["event"] == "room_finished"
+    assert max(cancellations) <= 2  # a cancellation in each turn keeps the loop busy, and other threads from the GIL
 
 
 async def test_cancelled_node_waits_neither_for_its_drain_nor_for_a_hanging_callback(monkeypatch):
