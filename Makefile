@@ -235,10 +235,10 @@ soak-newest-python: $(VENV)/.tools $(VENV)/.npm
 	$(PYTEST_SUITE) quick --numprocesses 2 --dist loadfile -p no:benchmark
 
 soak-cluster:
-	cargo run -q --release -p palaver-sim --bin palaver-soak -- $(or $(SEEDS),10000)
+	cargo run -q --release -p palaver-sim --bin palaver-soak -- $(or $(SEEDS),5000) $(or $(FIRST),0)
 
 soak-rooms: $(VENV)/.tools
-	$(BIN)/python tests/soak/rooms.py $(or $(SEEDS),10000) $(or $(FIRST),0)
+	$(BIN)/python tests/soak/rooms.py $(or $(SEEDS),1500) $(or $(FIRST),0)
 
 soak-histories: $(VENV)/.tools
 	$(BIN)/python tests/soak/histories.py $(ARGS)

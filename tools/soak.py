@@ -20,8 +20,8 @@ from tools.steps import ROOT, make, run_steps
 PROGRAMS: Final = {
     "properties": "the quick properties with 100 examples each",
     "newest-python": "the quick Python tests on the newest supported Python",
-    "cluster": "the gossip core's guarantees in random simulated histories (SEEDS=10000)",
-    "rooms": "simulated rooms whose nodes are killed, frozen and cut off (SEEDS=10000 FIRST=0)",
+    "cluster": "the gossip core's guarantees in random simulated histories (SEEDS=5000 FIRST=0)",
+    "rooms": "simulated rooms whose nodes are killed, frozen and cut off (SEEDS=1500 FIRST=0)",
     "histories": "the decisions, leases and locks that clients see in simulated histories (ARGS=--help)",
     "operations": "further random operations on the chart's pods (ARGS=--help)",
     "sessions": "thousands of sessions for ten minutes, without leaks or lost events",

@@ -1,6 +1,6 @@
 """Tests of the promises about sessions, decisions, leases, locks, events and messages, as clients see them in simulated faults.
 
-`python tests/soak/histories.py --seed N` prints the history of a seed, and `make soak-histories` checks ten thousand.
+`python tests/soak/histories.py --seed N` prints the history of a seed, and `make soak-histories` checks thousands.
 """
 
 from __future__ import annotations

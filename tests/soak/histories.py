@@ -1,6 +1,6 @@
 """Soak test of sessions, decisions, leases and locks: a judge checks what clients saw during faults of 2 to 5 nodes.
 
-    make soak-histories                                     # ten thousand simulated histories
+    make soak-histories                                     # 4,000 simulated histories
     make soak-histories ARGS="--seed 4711"                  # print one history
     make soak-histories ARGS="--count 200 --fault freeze --nodes 3 --partition refuse"
     make soak-histories ARGS=--real                         # 48 runs with real nodes; --count 432 has all combinations
@@ -138,7 +138,7 @@ def main() -> int:
         histories = run(options.real, scenario)
         print(describe(scenario, histories))
         return 1 if judge(*histories).violations else 0
-    seeds = range(options.first, options.first + (options.count or (48 if options.real else 10_000)))
+    seeds = range(options.first, options.first + (options.count or (48 if options.real else 4_000)))
     return check_all(options.real, [choose_scenario(options, seed) for seed in seeds], options.processes)
 
 

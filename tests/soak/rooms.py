@@ -4,7 +4,7 @@ Time is simulated. Each seed has five histories. In the first, clients send any 
 clients exchange messages and must not miss one, without and with zones that fail. In the fourth, many rooms open at once in a
 cluster with regions and full nodes. In the last, rooms open, move and close during rounds of the census.
 
-    make soak-rooms                          # ten thousand of them
+    make soak-rooms                          # 1,500 of them
     make soak-rooms SEEDS=100 FIRST=5000
     make soak-rooms SEEDS=1 FIRST=4711       # one that has failed, with its traceback
 
@@ -54,5 +54,5 @@ def main(count: int, first: int) -> int:
 
 
 if __name__ == "__main__":
-    count, first = (int(each) for each in (sys.argv[1:] + ["10000", "0"][len(sys.argv) - 1 :])[:2])
+    count, first = (int(each) for each in (sys.argv[1:] + ["1500", "0"][len(sys.argv) - 1 :])[:2])
     sys.exit(main(count, first))

@@ -1,4 +1,4 @@
-//! Tests of the cluster's guarantees in fifty random histories. `make soak-cluster` runs ten thousand.
+//! Tests of the cluster's guarantees in fifty random histories. `make soak-cluster` runs thousands.
 
 use palaver_sim::promises::{check, check_under};
 use palaver_sim::{Fault, Scenario, stream_promises};
