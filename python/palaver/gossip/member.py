@@ -102,7 +102,7 @@ class ClusterMember:
         """Event loop time from which a renewed admission ticket may be announced, because all members should know its signing
         key."""
         self._ticket_timer: asyncio.TimerHandle | None = None
-        self._tasks: list[asyncio.Task[None]] = []
+        self._tasks: list[asyncio.Task[object]] = []
         self._is_running = False
         self._has_left = False
         self.is_banned = False
