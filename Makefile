@@ -213,13 +213,15 @@ soak-list: ## list the slices; `make soak-NAME` runs one
 
 # tests/harness/suite/slices.py has the slices of this rule, and tools/soak.py describes those with a rule of their own.
 # Without the last option, xdist would start the files with one test last, although some of those tests take longest.
+# One of the two runs may have no tests, for which pytest ends with status 5.
 soak-%: REPORT = $@$(addprefix -,$(1))
 SOAK_TESTS = $(PYTEST_SUITE) soak --slice $* --schedule $(1) --strict-skips --benchmark-disable $(if $(NAMED_TESTS),,tests benches)
 soak-%: $(VENV)/.tools $(VENV)/.npm
 	@$(BIN)/python -m tools.soak --list $* >/dev/null
 	@$(MAKE) --no-print-directory .test-packages .test-programs $(filter newest,$*)
 	$(call SOAK_TESTS,alone); alone=$$?; \
-	$(call SOAK_TESTS,parallel) --numprocesses 2 --dist loadfile --no-loadscope-reorder && exit $$alone
+	$(call SOAK_TESTS,parallel) --numprocesses 2 --dist loadfile --no-loadscope-reorder; \
+	case $$alone$$? in 00 | 05 | 50) ;; *) exit 1 ;; esac
 
 test-release: soak
 test-newest: soak-newest

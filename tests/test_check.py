@@ -116,7 +116,7 @@ def test_every_slice_has_exactly_one_rule_of_make() -> None:
     [
         (
             "tests/integration/cluster/test_operations.py::test_random_operations_break_no_promise[3]",
-            "random-operations",
+            "random-operations-1",
         ),
         ("tests/integration/cluster/test_operations.py::test_clones", "fixed-operations"),
         ("tests/integration/cluster/test_tickets.py::test_expiry", "real-clusters"),

@@ -68,7 +68,7 @@ def run_pytest(project: Path, files: dict[str, str], *options: str) -> subproces
         ("--suite slow --schedule parallel", "bce"),
         ("--suite soak --slice newest", "d"),
         ("--suite soak --slice simulations --schedule parallel", "g"),
-        ("--suite soak --slice simulations --schedule alone", ""),
+        ("--suite release --schedule alone", ""),
         ("--suite soak --slice builds --schedule alone", "h"),
     ],
 )

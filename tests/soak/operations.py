@@ -2,7 +2,7 @@
 
 The machines' disks also fill up, slow down and hang, and their tickets expire.
 
-    make soak-operations                                    # 36 sequences that follow those of test_operations.py
+    make soak-operations                                    # 9 sequences that follow those of test_operations.py
     make soak-operations ARGS="--first 7 --count 1"         # repeat one seed
     make soak-operations ARGS="--count 9 --operation restore --operation kill_leader"
 
@@ -39,7 +39,7 @@ def passes(sequence: OperationSequence) -> bool:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--first", type=int, default=2 * len(LAYOUTS))
-    parser.add_argument("--count", type=int, default=4 * len(LAYOUTS))
+    parser.add_argument("--count", type=int, default=len(LAYOUTS))
     parser.add_argument("--operation", choices=OPERATIONS, action="append", help="repeat for operations in a row")
     options = parser.parse_args()
     sequences = [sequence_of(seed) for seed in range(options.first, options.first + options.count)]

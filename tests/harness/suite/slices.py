@@ -16,6 +16,10 @@ def _last_release(cases: str) -> str:
     return rf"test_last_release\.py::.*\[({cases})"
 
 
+def _files(names: str) -> str:
+    return rf"/test_({names})\.py"
+
+
 def _integration(folders: str) -> str:
     return rf"^tests/integration/({folders})/"
 
@@ -32,11 +36,17 @@ SLICES = {
         "the last release's tests of deployments and commands", _last_release("package-.*/(deployment|cli|embedding)]")
     ),
     "old-programs": Slice("the last release's other tests", _last_release("package-")),
-    "random-operations": Slice("random operations on the chart's pods", "::test_random_operations_"),
-    "fixed-operations": Slice("fixed operations, and the cures that a node advises", r"/test_operation(s|_advice)\.py"),
-    "disks": Slice("restored backups, disk faults and copied disks", r"/test_(disks_and_backups|copied_disks)\.py"),
-    "guest-networks": Slice(
-        "browsers behind NATs, firewalls and proxies", r"/test_(guest_networks|turn_long_call)\.py"
+    "random-operations-1": Slice("random operations on the chart's pods", r"::test_random_operations_.*\[[0-8]]"),
+    "random-operations-2": Slice(
+        "random operations on the chart's pods, with other seeds", "::test_random_operations_"
+    ),
+    "fixed-operations": Slice("fixed operations on the chart's pods", _files("operations")),
+    "advice": Slice("the cures that a node advises for missing voters", _files("operation_advice")),
+    "disks": Slice("restored backups, disk faults and copied disks", _files("disks_and_backups|copied_disks")),
+    "full-tables": Slice("the guarantees with every table of ended records at its limit", _files("full_tables")),
+    "browser-networks": Slice(
+        "browsers behind NATs, firewalls and poor links",
+        "^tests/browser" + _files(r"\w*network\w*|turn_\w+|high_latency|poor_sender|one_server_meeting|page_loads"),
     ),
     "browsers": Slice("the other variants in browsers", "^tests/browser/"),
     "real-clusters": Slice("the other variants of clusters and workers", _integration("cluster|workers")),

@@ -121,8 +121,9 @@ def pytest_collection_modifyitems(items: list[pytest.Item], config: pytest.Confi
 
 
 def pytest_sessionfinish(session: pytest.Session) -> None:
-    """Accept a schedule without tests, because a command runs every schedule for any part of a suite."""
-    if session.config.getoption("schedule") and session.exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED:
+    """Accept a schedule without tests, because `make check` runs every schedule for any files. A slice has its own rule."""
+    may_be_empty = session.config.getoption("schedule") and not session.config.getoption("slice")
+    if may_be_empty and session.exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED:
         session.exitstatus = pytest.ExitCode.OK
 
 
