@@ -213,7 +213,8 @@ def pytest_configure(config: pytest.Config) -> None:
     for name in PLAN["internal_imports"]:
         _stub_if_removed(name)
     harness_node.RunningNode = OpaqueRunningNode
-    containers.SYSTEM_FOLDERS.append(str(Path(PLAN["todays_package"]).parent))  # the virtual environment imports from there
+    # The virtual environment imports from this checkout, also inside an imitated container.
+    containers.SYSTEM_FOLDERS.append(str(Path(PLAN["todays_package"]).parent))
     if PLAN["package"] != PLAN["todays_package"]:
         harness_node.SignalingNode = TodaysNode
     EXPECTED_SKIPS[LOOKS_INSIDE] = (
