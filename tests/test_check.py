@@ -36,6 +36,8 @@ def test_every_source_file_has_an_area_and_every_path_of_an_area_exists() -> Non
         (["python/palaver/doors/livekit/participant.py"], ["livekit"]),
         (["python/palaver/doors/guard.py", "docs/events.md"], ["doors", "manual"]),
         (["README.md", "rust/turn/src/lib.rs", "python/palaver/turn/service.py"], ["turn", "manual"]),
+        (["CHANGELOG.md", "docs/protocol.md", "rust/consensus/src/lib.rs"], ["voting", "manual"]),
+        (["tests/integration/failures/test_failure_table.py"], ["failures"]),
         (["python/palaver/errors.py"], ["shared"]),
         (["python/palaver/new_package/module.py"], ["shared"]),
         (["python/palaver/turn/service.py", "tests/integration/turn/test_turn_server.py"], ["turn"]),

@@ -26,10 +26,10 @@ from tools.steps import ROOT, Step, make, run_steps
 
 SLOW_MINUTES: Final = 7.0
 """Time for the slow tests, which the linters and the quick tests leave of 15 minutes."""
-TEST_FILE_MINUTES: Final = 1.0
-"""Time that is planned for a changed test file."""
-LAST_RELEASE_TESTS: Final = "tests/compat/test_last_release.py"
-"""Test file that has a target of its own, and therefore counts as a source of its area."""
+TEST_FILE_MINUTES: Final = 0.5
+"""Time that is planned for a changed test file. A file that takes several minutes is a source of an area."""
+GENERAL_AREAS: Final = ("shared", "tools", "manual")
+"""Areas that many changes touch in passing, and that therefore come after the others."""
 
 
 class Area(NamedTuple):
@@ -99,7 +99,9 @@ def users_of(helper: str) -> list[str]:
 
 
 def is_test_file(path: str) -> bool:
-    return path.startswith(("tests/", "benches/")) and Path(path).match("test_*.py") and path != LAST_RELEASE_TESTS
+    """Return whether a path is that of a test file which no area lists as a source."""
+    is_source = any(path in area.sources for area in AREAS.values())
+    return path.startswith(("tests/", "benches/")) and Path(path).match("test_*.py") and not is_source
 
 
 def touched_areas(paths: Iterable[str]) -> dict[str, Area]:
@@ -113,7 +115,8 @@ def touched_areas(paths: Iterable[str]) -> dict[str, Area]:
             tests[path] = Area((), [path], TEST_FILE_MINUTES)
         else:
             sources.update([name] if (name := area_of(path)) else users_of(path))
-    areas = [(name, AREAS[name]) for name, _ in sources.most_common()]
+    names = sorted(sources, key=lambda name: (name in GENERAL_AREAS, -sources[name]))
+    areas = [(name, AREAS[name]) for name in names]
     return dict([*areas[:1], *tests.items(), *areas[1:]])
 
 
