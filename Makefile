@@ -79,8 +79,13 @@ $(VENV)/.dist: $(PACKAGE_LISTS) | $(VENV)/.tools
 dist: $(VENV)/.dist ## build the files of a release in dist/: sdist, wheels, SBOMs, checksums (MACHINES="x86_64 aarch64")
 	$(BIN)/python tools/dist.py dist $(or $(MACHINES),x86_64 aarch64)
 
-release-check: $(VENV)/.tools $(VENV)/.dist $(VENV)/.npm ## test the wheels, the installation, the containers and the upgrade (ARGS=--help)
-	@$(BIN)/python -m tools.release_check $(ARGS)
+# The programs of the checks show their help without an installation.
+ONLY_HELP := $(filter --help -h,$(ARGS))
+CHECK_TOOLS := $(if $(ONLY_HELP),,$(VENV)/.tools $(VENV)/.npm)
+CHECK_PYTHON := $(if $(ONLY_HELP),$(PYTHON),$(BIN)/python)
+
+release-check: $(CHECK_TOOLS) $(if $(ONLY_HELP),,$(VENV)/.dist) ## test the wheels, the installation, the containers and the upgrade (ARGS=--help)
+	@$(CHECK_PYTHON) -m tools.release_check $(ARGS)
 
 container: wheel ## build a container image from Debian packages, without a base image (needs root, buildah, mmdebstrap)
 	sh deploy/container/build.sh dist $(ARGS)
@@ -102,8 +107,8 @@ PYTEST_SUITE = $(PYTEST) --durations=10 --durations-min=10 --junit-xml=target/re
 test: $(VENV)/.tools $(VENV)/.npm ## install everything and run the quick tests, in three to five minutes once built (ARGS=tests/… runs only those)
 	@$(if $(NAMED_TESTS),$(PYTEST) $(ARGS),$(MAKE) --no-print-directory --jobs 2 --keep-going .test-python .test-rust)
 
-check: $(VENV)/.tools $(VENV)/.npm ## test a change in 15 minutes: the quick tests, the linters, and the slow tests of its areas (ARGS=--help)
-	@$(BIN)/python -m tools.check $(ARGS)
+check: $(CHECK_TOOLS) ## test a change in 15 minutes: the quick tests, the linters, and the slow tests of its areas (ARGS=--help)
+	@$(CHECK_PYTHON) -m tools.check $(ARGS)
 
 .PHONY: .test-python .test-rust .test-simulations
 .test-python:
@@ -114,7 +119,8 @@ check: $(VENV)/.tools $(VENV)/.npm ## test a change in 15 minutes: the quick tes
 	@awk '/^test result/ { passed += $$4; failed += $$6 } END { print "\nRust: " passed " passed, " failed " failed" }' $(RUST_LOG)
 
 test-slow: $(VENV)/.tools ## run the other tests: simulations, real processes, networks and browsers (about 40 minutes; some need root)
-	@$(MAKE) --no-print-directory --jobs 1 --keep-going .test-packages .test-programs .test-simulations .test-alone .test-background .test-processes .test-browser .test-last-release
+	$(if $(NAMED_TESTS),$(PYTEST) --suite slow $(ARGS))
+	$(if $(NAMED_TESTS),,@$(MAKE) --no-print-directory --jobs 1 --keep-going .test-packages .test-programs .test-simulations .test-alone .test-background .test-processes .test-browser .test-last-release)
 
 .PHONY: .test-packages .test-programs .test-alone .test-background .test-processes .test-browser .test-last-release
 .test-packages .test-programs:
@@ -205,8 +211,8 @@ sim: $(VENV)/.release # simulate clusters with many seeds and check their figure
 	cargo build -q --release -p palaver-sim
 	$(BIN)/python -m benches.gossip.simulate $(ARGS)
 
-soak: $(VENV)/.tools ## run the long seeds and variants, in slices of at most 45 minutes (SLICE="browsers failures" selects some)
-	@$(BIN)/python -m tools.soak $(SLICE) $(ARGS)
+soak: ## run the long seeds and variants, in slices of at most 45 minutes (SLICE="browsers failures" selects some)
+	@$(PYTHON) -m tools.soak $(SLICE) $(ARGS)
 
 soak-list: ## list the slices; `make soak-NAME` runs one
 	@$(PYTHON) -m tools.soak --list
@@ -227,8 +233,9 @@ test-release: soak
 test-newest: soak-newest
 test-pipecat: soak-pipecat
 
+soak-properties: PYTEST += --hypothesis-profile=seeded
 soak-properties: $(VENV)/.tools
-	$(PYTEST_SUITE) quick -m hypothesis --hypothesis-profile=seeded --numprocesses 2 --dist loadfile -p no:benchmark
+	$(PYTEST_SUITE) quick -m hypothesis --numprocesses 2 --dist loadfile -p no:benchmark
 
 # The native libraries use the stable ABI, so another Python needs no new build.
 soak-newest-python: PYTEST := PYTHONHASHSEED=0 target/newest-python/bin/pytest
@@ -236,10 +243,14 @@ soak-newest-python: $(VENV)/.tools $(VENV)/.npm
 	python=$$($(BIN)/python -m tools.pythons) && $$python tools/install.py target/newest-python --packages tools
 	$(PYTEST_SUITE) quick --numprocesses 2 --dist loadfile -p no:benchmark
 
+REFUSE_ARGS = $(if $(ARGS),$(error make $@ takes no ARGS, only SEEDS and FIRST))
+
 soak-cluster:
+	$(REFUSE_ARGS)
 	cargo run -q --release -p palaver-sim --bin palaver-soak -- $(or $(SEEDS),5000) $(or $(FIRST),0)
 
 soak-rooms: $(VENV)/.tools
+	$(REFUSE_ARGS)
 	$(BIN)/python tests/soak/rooms.py $(or $(SEEDS),1500) $(or $(FIRST),0)
 
 soak-histories: $(VENV)/.tools

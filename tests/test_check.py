@@ -68,21 +68,34 @@ def test_change_is_the_unpushed_work_or_else_the_last_commit(tmp_path: Path, mon
         check.git("add", name)
         check.git("-c", "user.name=Ada", "-c", "user.email=ada@example.test", "commit", "--no-gpg-sign", "-m", name)
 
+    def change() -> list[str]:
+        return check.changed_files(check.default_revisions())
+
     check.git("init", "--initial-branch=main")
     commit("first")
     check.git("branch", "pushed")
     commit("second")
     commit("möwe 3")
-    assert check.changed_files(None) == ["möwe 3"]
+    assert change() == ["möwe 3"]
     (tmp_path / "first").write_text("edited")
-    (tmp_path / "untracked").touch()
-    assert check.changed_files(None) == ["first", "untracked"]
+    assert change() == ["first"]
     assert check.changed_files("HEAD~1^!") == ["second"]
-    assert check.changed_files("HEAD~1") == ["first", "möwe 3", "untracked"]
+    assert check.changed_files("HEAD~1") == ["first", "möwe 3"]
     check.git("branch", "--set-upstream-to=pushed")
-    assert check.changed_files(None) == ["first", "möwe 3", "second", "untracked"]
+    assert change() == ["first", "möwe 3", "second"]
+    check.git("switch", "--discard-changes", "--create", "topic", "HEAD~1")
+    commit("third")
+    commit("fourth")
+    assert change() == ["fourth", "third"], "a branch without an upstream is compared with its merge base on main"
     with pytest.raises(subprocess.CalledProcessError):
         check.changed_files("unknown")
+
+
+@pytest.mark.slow
+@pytest.mark.untimed
+def test_changed_test_file_counts_only_if_it_has_slow_tests() -> None:
+    kept = ["README.md", "tests/test_imports.py"]
+    assert check.without_other_suites([*kept, "tests/test_readme.py", "tests/test_containers.py"]) == kept
 
 
 def test_failed_step_fails_the_check_but_does_not_end_it(

@@ -94,7 +94,7 @@ def all_steps() -> dict[str, Step]:
 def main() -> int:
     steps = all_steps()
     parser = argparse.ArgumentParser(
-        "make release-check ARGS=", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+        "make release-check", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     parser.add_argument("steps", nargs="*", metavar="STEP", help=", ".join(steps))
     chosen = parser.parse_args().steps or steps

@@ -2,7 +2,7 @@
 
     make soak                             # all slices, which take many hours
     make soak SLICE="browsers failures"   # these slices
-    make soak-failures ARGS="-k disk"     # one slice, with options of pytest or of the slice's program
+    make soak-failures ARGS="-k disk"     # one slice, with options of pytest; the list shows other options
 
 A failed slice does not end the run. `make soak-list` runs before anything is installed, so it needs only the standard library.
 """
@@ -23,7 +23,7 @@ PROGRAMS: Final = {
     "cluster": "the gossip core's guarantees in random simulated histories (SEEDS=5000 FIRST=0)",
     "rooms": "simulated rooms whose nodes are killed, frozen and cut off (SEEDS=1500 FIRST=0)",
     "histories": "the decisions, leases and locks that clients see in simulated histories (ARGS=--help)",
-    "operations": "further random operations on the chart's pods (ARGS=--help)",
+    "operations": "random operations on the chart's pods, with any seeds or operations (ARGS=--help)",
     "sessions": "thousands of sessions for ten minutes, without leaks or lost events",
     "media": "a meeting of fifteen for ten minutes, without leaks or lost packets",
     "agents": "20 agent workers, of which one is killed or frozen every second",
@@ -38,7 +38,7 @@ DESCRIPTIONS: Final = {name: test_slice.description for name, test_slice in TEST
 
 def main() -> int:
     parser = argparse.ArgumentParser(
-        "make soak ARGS=", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+        "make soak", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     parser.add_argument("slices", nargs="*", metavar="SLICE", help="name from `make soak-list`")
     parser.add_argument("--list", action="store_true", help="describe the slices, and run none")
@@ -47,7 +47,7 @@ def main() -> int:
     if unknown := [name for name in chosen if name not in DESCRIPTIONS]:
         sys.exit(f"palaver: there is no slice {', '.join(unknown)}; `make soak-list` names all slices")
     if options.list:
-        print(*(f"  {name:<19}{DESCRIPTIONS[name]}" for name in chosen), sep="\n")
+        print(*(f"  {name:<21}{DESCRIPTIONS[name]}" for name in chosen), sep="\n")
         return 0
     return run_steps({name: partial(make, f"soak-{name}") for name in chosen})
 
