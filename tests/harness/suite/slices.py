@@ -52,7 +52,10 @@ SLICES = {
     "real-clusters": Slice("the other variants of clusters and workers", _integration("cluster|workers")),
     "failures": Slice("failing nodes and disks, and what clients notice", _integration("failures|client|agents|node")),
     "deployments": Slice("deployments, web servers and commands", _integration("deployment|embedding|cli")),
-    "benchmarks": Slice("a short run of every benchmark", "^benches/|" + _integration("bench")),
+    "benchmarks": Slice("a short run of each benchmark that has no test of its own", _files("short_runs")),
+    "load-tests": Slice(
+        "the other benchmarks, and the variants of `palaver bench`", "^benches/|" + _integration("bench")
+    ),
     "simulations": Slice("further seeds of the simulations", "^tests/(unit|properties|compat)/"),
     "builds": Slice("builds of palaver-core from source, and upgrades of old data", r"^tests/(soak/|test_\w+\.py)"),
     "protocols": Slice("the remaining variants: doors, LiveKit, media, recordings and the admin API", ""),
