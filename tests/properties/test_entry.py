@@ -41,6 +41,8 @@ class Person:
     """Role in the room; None while absent."""
     demotion: tuple[int, float] | None = None
     """Role, and the latest issue time of the tokens that it limits."""
+    demoted_from: set[int] = field(default_factory=set)
+    """Roles of the newer tokens that the demotion limits, too."""
     promotion: tuple[int, int] | None = None
     """Role, and the role of the token at the promotion."""
     passes: set[str] = field(default_factory=set)
@@ -48,7 +50,14 @@ class Person:
     is_banned: bool = False
 
     def unpromoted_role(self, token: Token) -> int:
-        return min(token.role, self.demotion[0]) if self.demotion and token.issued <= self.demotion[1] else token.role
+        return min(token.role, self.demotion[0]) if self.demotion and self.is_limited(token) else token.role
+
+    def is_limited(self, token: Token) -> bool:
+        return self.demotion is not None and (token.issued <= self.demotion[1] or token.role in self.demoted_from)
+
+    def note_changed_role(self, token: Token) -> None:
+        if self.demotion and self.demoted_from and not self.is_limited(token):
+            self.demotion, self.demoted_from = (self.demotion[0], max(self.demotion[1], token.issued - 0.5)), set()
 
     def role_with(self, token: Token) -> int:
         if self.promotion and self.promotion[1] <= token.role < self.promotion[0]:
@@ -63,6 +72,7 @@ class Person:
 
     def join(self, token: Token) -> None:
         self.token, self.role = token, self.role_with(token)
+        self.note_changed_role(token)
         self.passes &= {"listed"}
         if self.role <= token.role:
             self.promotion = None
@@ -70,13 +80,16 @@ class Person:
     def present_token(self, token: Token) -> None:
         if token.role != self.token.role:
             self.join(token)
-        elif self.demotion and self.unpromoted_role(self.token) < self.token.role:
+            return
+        self.note_changed_role(token)
+        if self.demotion and self.unpromoted_role(self.token) < self.unpromoted_role(token):
             self.demotion = self.demotion[0], max(self.demotion[1], token.issued)
         self.token = token
 
     def set_role(self, role: int, now: float) -> None:
         self.role = role
         self.demotion = (role, now) if role < self.token.role else None
+        self.demoted_from = self.demoted_from | {self.token.role} if self.demotion else set()
         self.promotion = (role, self.token.role) if role > self.token.role else None
 
     def leave(self, lock: str | None) -> None:
@@ -336,6 +349,10 @@ MISTAKES = {
     "a promotion applies to every token": (f"{STANDINGS}.Promotion.applies_to", lambda *arguments: True),
     "a lock stops moderators": ("palaver.rooms.entry.is_moderator", do_nothing),
     "a join lifts a demotion": ("palaver.rooms.rights.RoleDemotions.assign", do_nothing),
+    "an ordinary token lifts a demotion": (
+        "palaver.rooms.rights.RoleDemotions._limits_role",
+        lambda demotions, claims: demotions.role_cutoff(claims.identity).covers(claims),
+    ),
     "a token never changes the role": (RENEWAL, lambda token, room, present, now: (present.role, None)),
     "a renewal resets the role": (RENEWAL, lambda token, room, present, now: (token.role, None)),
 }

@@ -43,7 +43,7 @@ def moderator_of(caller: Claims | None, room: Room | None) -> Principal:
 
 
 def current_claims(claims: Claims, room: Room | None) -> Claims:
-    """Return a person's claims with the demotions and the changes of grants that the room has seen since the token's issue."""
+    """Return a person's claims with the demotions and the changes of grants that apply to the token in a room."""
     overrides = _overrides_of(room, claims.identity)
     applied = None if overrides is None else overrides.with_token(claims)
     if applied is None and room is not None:  # The room also remembers the changes for those who have left.
@@ -55,14 +55,17 @@ def current_claims(claims: Claims, room: Room | None) -> Claims:
 def demotions_of(room: Room | None, identity: str) -> RoleDemotions:
     """Return the demotion of one identity in a room: by a moderator, or by the application's answer to the identity's join."""
     demotions = RoleDemotions()
+    token_roles = () if room is None else room.role_revocations.token_roles.get(identity, ())
     if room is not None and identity in room.role_revocations.roles:
         role, _ = room.role_revocations.roles[identity]
-        demotions.assign(identity, RoleAssignment.of(role, "", room.role_revocations.role_cutoff(identity)))
+        cutoff = room.role_revocations.role_cutoff(identity)
+        demotions.assign(identity, RoleAssignment.of(role, "", cutoff, token_roles))
     overrides = _overrides_of(room, identity)
     if overrides is not None and overrides.role is not None:
         role, _ = demotions.roles.get(identity, (overrides.role, 0.0))
         cutoff = overrides.cutoff.after(demotions.role_cutoff(identity))
-        demotions.assign(identity, RoleAssignment.of(min(role, overrides.role, key=RANK.__getitem__), "", cutoff))
+        lowest = min(role, overrides.role, key=RANK.__getitem__)
+        demotions.assign(identity, RoleAssignment.of(lowest, "", cutoff, token_roles))
     return demotions
 
 

@@ -855,21 +855,23 @@ class TokenExpiryManager:
         elif (grants := participant.effective_grants) != before and not session.awaits_join_reply:
             room.notify(events.YouRole(role, grants, participant.peer), to=participant.peer)
         demotions, identity = room.role_revocations, token.identity
-        cutoff = demotions.role_cutoff(identity)
+        room.end_restrictions(token, claims.role)
+        cutoff, token_roles = demotions.role_cutoff(identity), demotions.token_roles.get(identity, ())
         if token.role != previous.role:
             # A merge must not repeat an earlier `setRole` for this session. A demotion stays for the older tokens.
-            assigned = RoleAssignment.of(role if cutoff is None else demotions.roles[identity][0], "", cutoff)
+            kept = role if cutoff is None else demotions.roles[identity][0]
+            assigned = RoleAssignment.of(kept, "", cutoff, token_roles)
             room.decide({("role", identity, ""): assigned}, identity, by=None)
             room.rules.record_join(participant, claims, self.wall)
         elif cutoff and RANK[demoted := demotions.role_of(previous)] < RANK[demotions.role_of(token)]:
             # The client joins with this token after a restart, so the demotion must cover the token.
-            assigned = RoleAssignment.of(demoted, participant.peer, cutoff.extended_to(token))
+            assigned = RoleAssignment.of(demoted, participant.peer, cutoff.extended_to(token), token_roles)
             room.decide({("role", identity, ""): assigned}, identity, by=None)
 
     def send_changed_token(self, session: SignalingSession) -> None:
         """Send `youToken` with a token that has the participant's changed grants and the same expiry.
 
-        Send nothing if this node cannot sign: `youToken` without a token makes clients fetch a newer one, which ends the change.
+        Send nothing if this node cannot sign: `youToken` without a token makes clients fetch a newer one, which ends added grants.
         """
         claims, room, participant = session.token_claims, session.room, session.participant
         assert claims is not None and room is not None and participant is not None, "the session is in a room"

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from palaver.protocol.errors import ExceededLimit, ProtocolError
 from palaver.records.cluster_clock import MAX_CLOCK_SKEW_SECONDS, ClockStep
+from palaver.records.invitations import invitation_of
 from palaver.records.record_index import digest_of
 from palaver.records.record_kinds import KINDS, LIFTED_BAN_KIND
 from palaver.records.replicated_store import ReplicatedStore
@@ -178,6 +179,8 @@ class BanStore(ReplicatedStore[BanRecord]):
         self._active: dict[str, BanRecord] = {}
         self._by_identity: dict[str, dict[Subject, list[BanRecord]]] = {}
         """Records in force by the `viewer_prefix` of their identity, which is all that a viewer's identity contains of it."""
+        self._by_invitation: dict[str, set[str]] = {}
+        """Ids of the bans of guests, by the id of their invitation."""
         self._count_by_room: Counter[str] = Counter()
         """Number of bans and revocations by room, for the limit per room."""
         self._ban_ids: SortedKeys[str] = SortedKeys()
@@ -319,6 +322,11 @@ class BanStore(ReplicatedStore[BanRecord]):
             after = math.ceil((longest.until - now) * 1000)
             raise ProtocolError("banned", longest.reason or None, after_ms=after, retry="same", banId=longest.id)
 
+    def bans_guest_of(self, invitation: str, room: str, now: float) -> bool:
+        """Return whether any guest of the invitation with this id is banned from a room."""
+        bans = (self._active[id] for id in self._by_invitation.get(invitation, ()))
+        return any(ban.bans_from(room) and not ban.has_expired(now) for ban in bans)
+
     def check_token(self, claims: Claims, now: float, room: str = "") -> None:
         """Raise ProtocolError token_revoked if the token is revoked everywhere, in `room`, or in the room that it names."""
         for record in self.covering(claims.identity, now):
@@ -381,6 +389,8 @@ class BanStore(ReplicatedStore[BanRecord]):
         self._active[record.id] = record
         if record.kind == "ban":
             self._ban_ids.add(record.id)
+            if invitation := invitation_of(record.identity):
+                self._by_invitation.setdefault(invitation, set()).add(record.id)
         self._by_identity.setdefault(viewer_prefix(record.identity), {}).setdefault(record.subject, []).append(record)
         self._count_by_room[record.room] += 1
 
@@ -395,6 +405,10 @@ class BanStore(ReplicatedStore[BanRecord]):
         del self._active[record.id]
         if record.kind == "ban":
             self._ban_ids.remove(record.id)
+            if invitation := invitation_of(record.identity):
+                self._by_invitation[invitation].remove(record.id)
+                if not self._by_invitation[invitation]:
+                    del self._by_invitation[invitation]
         of_identity = self._by_identity[viewer_prefix(record.identity)]
         of_identity[record.subject].remove(record)
         if not of_identity[record.subject]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hmac
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from hashlib import blake2b
 from itertools import takewhile
@@ -47,6 +47,8 @@ REJOIN_SECONDS: Final = 4 * 3600.0
 MAX_CALL_SECONDS: Final = 24 * 3600.0
 """Longest expected call, in seconds. Guests who join less than this time before an invitation expires are stored, so
 that they can rejoin after the expiry."""
+ROLE_AFTER_REVOCATION: Final[Role] = "participant"
+"""Highest role that the guests of a revoked invitation keep while they stay in their room."""
 ENCODER_SUFFIX: Final = "whip-encoder"
 """Identity suffix of all WHIP encoders that use one invitation, so that a reconnecting encoder replaces its earlier session."""
 CLAIMS_SECONDS: Final = 10 * 365 * 86_400
@@ -68,6 +70,22 @@ class InvitationRecord(Struct, frozen=True, omit_defaults=True):
     knock: bool = False
     name: str = ""
     revoked: bool = False
+
+    @property
+    def is_privileged(self) -> bool:
+        """Whether the guests lose their role with a revocation."""
+        return RANK[self.role] > RANK[ROLE_AFTER_REVOCATION]
+
+    def has_allowed(self, created: InvitationRecord) -> bool:
+        """Return whether the role of this invitation has sufficed for one of its guests to create another invitation."""
+        return is_moderator(self.role) and RANK[created.role] <= RANK[self.role]
+
+
+class Revocation(NamedTuple):
+    role: Role
+    """Role that the revoked invitation has given."""
+    at: float
+    """Time of the revocation, in seconds since the Unix epoch."""
 
 
 class InvitationWithGuests(NamedTuple):
@@ -124,11 +142,12 @@ class Invitations:
         settings: LiveSettings | None = None,
         *,
         check_lifetime: Callable[[float], None] = lambda seconds: None,
+        has_banned_guest: Callable[[str, str], bool] = lambda id, room: False,
     ) -> None:
         """Create the invitation service, which stores its invitations in `store`.
 
         `node` is this node's name, unique in the cluster. `wall()` returns seconds since the Unix epoch, and `entropy(n)` returns
-        n random bytes. `settings` has the default grants of guests.
+        n random bytes. `settings` has the default grants of guests. `has_banned_guest` takes an invitation's id and room.
         """
         self._store = store
         self.writes = store.writes
@@ -136,6 +155,7 @@ class Invitations:
         self._wall = wall
         self._entropy = entropy
         self._check_lifetime = check_lifetime
+        self._has_banned_guest = has_banned_guest
         self._settings = settings
 
     # --- interface for moderators ---
@@ -148,8 +168,9 @@ class Invitations:
     def create(self, room: str, request: CreateInvitation, by: str, rank: int) -> Change[Invitation]:
         """Create an invitation. `by` is the creator, and `rank` the rank of the creator's role.
 
-        Raise ProtocolError with `forbidden` if the invited role ranks above `rank` or the room is reserved, `limit` if the
-        room or the store has too many invitations, or `unavailable` if the disk fails or the clock is too far behind.
+        Raise ProtocolError with `forbidden` if the invited role ranks above `rank`, the room is reserved or the creator's own
+        invitation is revoked, `limit` if the room or the store has too many invitations, or `unavailable` if the disk fails or
+        the clock is too far behind.
         """
         check_not_reserved(room)
         if RANK[request.role] > rank:
@@ -166,6 +187,9 @@ class Invitations:
         now = self._wall()
         code = id + _to_letters(self._entropy(CODE_LETTERS - ID_LETTERS))
         record = InvitationRecord(room, code, by, now, request.role, request.uses, request.knock, request.name)
+        if self._has_revoked_origin(record):
+            rule = "the invitation with which you have joined is revoked, so you cannot invite others"
+            raise ProtocolError("forbidden", rule, need="role")
         until = None if request.ttl_s is None else now + request.ttl_s
         yield from self._store.put(ENTRY_KIND, id, _encode(record), until)
         return self._to_wire(InvitationWithGuests(id, record, until, frozenset()), rank)
@@ -174,15 +198,20 @@ class Invitations:
         """Return the number of a room's invitations. Rooms with the same hash prefix are included."""
         return sum(1 for _ in self._entries(room))
 
+    def room_of(self, id: str) -> str:
+        """Return the room of an invitation, or "" if the invitation is unknown."""
+        invitation = self._find(id)
+        return "" if invitation is None else invitation.record.room
+
     def of_room(self, room: str, rank: int) -> list[Invitation]:
         """Return the active invitations of a room. Secret codes are omitted for roles above `rank`, the requester's role rank."""
         invitations = map(self._with_guests, self._entries(room))
         return [self._to_wire(invitation, rank) for invitation in invitations if invitation.record.room == room]
 
-    def revoke(self, room: str, id: str, rank: int) -> Change[Invitation | None]:
-        """Revoke an invitation and return it. Guests who are in the room stay, except encoders and players.
+    def revoke(self, room: str, id: str, rank: int) -> Change[list[Invitation]]:
+        """Revoke an invitation with those that its guests have created through its role, and return them all.
 
-        Return None if the invitation is already revoked, or has expired and has no guests who could rejoin. Raise
+        Return none if the invitation is already revoked, or has expired and can give nothing to any guest. Raise
         ProtocolError with `not_found` if the room has no such invitation, `forbidden` if the invited role ranks above
         `rank`, or `unavailable` if the change cannot be written to disk.
         """
@@ -191,17 +220,45 @@ class Invitations:
             raise ProtocolError("not_found", "this room has no such invitation", path="$.id")
         if RANK[invitation.record.role] > rank:
             raise ProtocolError("forbidden", "you cannot revoke an invitation to a role above your own", need="role")
-        now = self._wall()
-        reason = invitation.unavailable_reason(now)
-        if reason == "revoked" or (reason == "ended" and not invitation.guests):
-            return None
-        yield from self._store.put(ENTRY_KIND, id, _encode(replace(invitation.record, revoked=True)), now)
-        self._store.write_behind([replace(entry, gone=True, body=b"") for entry in self._guest_entries(id)])
-        return self._to_wire(invitation, rank)
+        reason = invitation.unavailable_reason(self._wall())
+        if reason == "revoked" or (reason == "ended" and not (invitation.guests or invitation.record.is_privileged)):
+            return []
+        revoked = self._with_descendants([invitation], room)
+        yield from self._store.update_all(map(self._revocation_entry, revoked))
+        self._drop_guests(revoked)
+        return [self._to_wire(invitation, rank) for invitation in revoked]
+
+    def revoke_orphans(self, room: str) -> None:
+        """Revoke a room's invitations that guests of a revoked invitation have created at a node that lacked the revocation."""
+        invitations = map(self._with_guests, self._entries(room))
+        if orphans := [invitation for invitation in invitations if self._has_revoked_origin(invitation.record)]:
+            revoked = self._with_descendants(orphans, room)
+            self._store.write_behind([*map(self._revocation_entry, revoked)])
+            self._drop_guests(revoked)
 
     def is_revoked(self, id: str) -> bool:
+        return self.find_revocation(id) is not None
+
+    def find_revocation(self, id: str) -> Revocation | None:
         entry = self._store.get(ENTRY_KIND, id)
-        return entry is not None and _is_revocation(entry)
+        if entry is None or not _is_revocation(entry):
+            return None
+        return Revocation(_decode_record(entry.body).role, entry.end)
+
+    def on_role_ended(self, listener: Callable[[str, bool], object]) -> None:
+        """Call `listener` with a room whose guests or invitations may have a role from a revoked invitation.
+
+        The second argument is True for a revocation, and False for an invitation that a guest has created. The listener must not
+        use the store, which is just reporting its changes.
+        """
+
+        def changed(entry: VersionedEntry) -> None:
+            if not entry.gone and not entry.id.endswith(GUESTS_SUFFIX):
+                record = _decode_record(entry.body)
+                if record.is_privileged if record.revoked else invitation_of(record.by):
+                    listener(record.room, record.revoked)
+
+        self._store.subscribe(ENTRY_KIND, changed)
 
     def on_revoked(self, listener: Callable[[], object]) -> None:
         """Call `listener` after any node has revoked an invitation."""
@@ -213,14 +270,14 @@ class Invitations:
         self._store.subscribe(ENTRY_KIND, changed)
 
     def admit(self, room: str, identity: str, rank: int) -> Change[Invitation | None]:
-        """Approve a guest whose invitation requires approval (`knock`), and return the invitation.
+        """Approve a guest whose invitation requires approval, and return the invitation.
 
         Return None if `identity` is not such a guest or is already approved. Raise ProtocolError with `invitation_over`
         if the invitation accepts no new guests, or `unavailable` if the approval cannot be written to disk.
         """
         match = _IDENTITY.fullmatch(identity)
         invitation = self._find(match[1]) if match is not None else None
-        if match is None or invitation is None or invitation.record.room != room or not invitation.record.knock:
+        if match is None or invitation is None or invitation.record.room != room or not self._needs_approval(invitation):
             return None
         if match[2] in invitation.guests:
             return None
@@ -232,7 +289,17 @@ class Invitations:
         invitation = self._find(invitation_of(identity) or "")
         if invitation is None or invitation.record.room != room:
             return False
-        return invitation.record.knock and identity[-GUEST_LETTERS:] in invitation.guests
+        return self._needs_approval(invitation) and identity[-GUEST_LETTERS:] in invitation.guests
+
+    def approve_present(self, id: str, identities: Iterable[str]) -> None:
+        """Spare the guests of an invitation who are in its room the approval that newcomers need after a ban."""
+        invitation = self._find(id)
+        if invitation is None or invitation.record.knock or invitation.record.uses is not None:  # these are recorded
+            return
+        guests = [identity[-GUEST_LETTERS:] for identity in identities if invitation_of(identity) == id]
+        unknown = [guest for guest in guests if guest not in invitation.guests]
+        if unknown := unknown[: max(0, MAX_USES - len(invitation.guests))]:
+            self._record_behind(invitation, *unknown)
 
     # --- interface for guests ---
 
@@ -276,6 +343,15 @@ class Invitations:
             invitation=invitation.id,
         )
 
+    def without_revoked_role(self, claims: Claims) -> Claims:
+        """Return the claims of a token, without the role of a revoked invitation. Guests get tokens when they are moved."""
+        if not claims.identity.startswith("guest-") or RANK[claims.role] <= RANK[ROLE_AFTER_REVOCATION]:
+            return claims
+        revocation = self.find_revocation(invitation_of(claims.identity) or "")
+        if revocation is None or RANK[claims.role] > RANK[revocation.role]:
+            return claims
+        return replace(claims, role=ROLE_AFTER_REVOCATION, grants=replace(claims.grants, room_admin=False))
+
     def check(self, claims: Claims) -> bool:
         """Check a joining guest's invitation, and return whether the guest still needs a moderator's approval.
 
@@ -291,7 +367,7 @@ class Invitations:
         reason = invitation.unavailable_reason(self._wall())
         if reason is not None and not invitation.admits_again(guest, reason):
             raise ProtocolError("invitation_over", _END_MESSAGES[reason], why=reason)
-        return invitation.record.knock and guest not in invitation.guests
+        return guest not in invitation.guests and self._needs_approval(invitation)
 
     def delays_join(self, claims: Claims) -> bool:
         """Return whether `count_guest` has to wait for the disk."""
@@ -316,21 +392,56 @@ class Invitations:
             check_join()
             yield from self._store.put(ENTRY_KIND, *self._list_with(invitation, guest))
         elif ends_soon and not invitation.record.knock and len(invitation.guests) < MAX_USES:
-            with suppress(ProtocolError):  # only a join after the expiry depends on this entry
-                id, guests, until = self._list_with(invitation, guest)
-                self._store.check_limit(ENTRY_KIND, id)
-                self._store.write_behind([VersionedEntry(ENTRY_KIND, id, 0, until, body=guests)])
+            self._record_behind(invitation, guest)
+
+    def _needs_approval(self, invitation: InvitationWithGuests) -> bool:
+        """Return whether newcomers knock. They do during a guest's ban, because that guest can choose another identity."""
+        return invitation.record.knock or self._has_banned_guest(invitation.id, invitation.record.room)
+
+    # --- revocations ---
+
+    def _has_revoked_origin(self, record: InvitationRecord) -> bool:
+        """Return whether the creator of an invitation has had the necessary role from an invitation that is revoked."""
+        origin = self._find(invitation_of(record.by) or "")
+        return origin is not None and origin.record.revoked and origin.record.has_allowed(record)
+
+    def _with_descendants(self, origins: list[InvitationWithGuests], room: str) -> list[InvitationWithGuests]:
+        """Return invitations together with the active ones that their guests have created, and so on."""
+        created: dict[str | None, list[InvitationWithGuests]] = {}
+        for invitation in map(self._with_guests, self._entries(room)):
+            created.setdefault(invitation_of(invitation.record.by), []).append(invitation)
+        found, pending = {}, origins.copy()
+        while pending:
+            origin = pending.pop()
+            found[origin.id] = origin
+            pending += [child for child in created.pop(origin.id, ()) if origin.record.has_allowed(child.record)]
+        return [*found.values()]
+
+    def _revocation_entry(self, invitation: InvitationWithGuests) -> VersionedEntry:
+        body = _encode(replace(invitation.record, revoked=True))
+        return VersionedEntry(ENTRY_KIND, invitation.id, 0, float(self._wall()), body=body)
+
+    def _drop_guests(self, invitations: list[InvitationWithGuests]) -> None:
+        lists = [entry for invitation in invitations for entry in self._guest_entries(invitation.id)]
+        self._store.write_behind([replace(entry, gone=True, body=b"") for entry in lists])
 
     # --- records ---
 
-    def _list_with(self, invitation: InvitationWithGuests, guest: str) -> tuple[str, bytes, float | None]:
-        """Return id, body and expiry of this node's guest list with a further guest. Raise ProtocolError invitation_over."""
+    def _record_behind(self, invitation: InvitationWithGuests, *guests: str) -> None:
+        """Record guests if possible, without waiting for the disk. Only their later joins depend on the record."""
+        with suppress(ProtocolError):
+            id, body, until = self._list_with(invitation, *guests)
+            self._store.check_limit(ENTRY_KIND, id)
+            self._store.write_behind([VersionedEntry(ENTRY_KIND, id, 0, until, body=body)])
+
+    def _list_with(self, invitation: InvitationWithGuests, *added: str) -> tuple[str, bytes, float | None]:
+        """Return id, body and expiry of this node's guest list with further guests. Raise ProtocolError invitation_over."""
         if (reason := invitation.unavailable_reason(self._wall())) is not None:
             raise ProtocolError("invitation_over", _END_MESSAGES[reason], why=reason)
         entry_id = invitation.id + self._guests_suffix
         entry = self._store.get(ENTRY_KIND, entry_id)
         before = entry.body.decode().split() if entry is not None else []
-        guests = " ".join([*before, guest][-MAX_USES:])
+        guests = " ".join([*before, *added][-MAX_USES:])
         return entry_id, guests.encode(), None if invitation.until is None else invitation.until + REJOIN_SECONDS
 
     def _find(self, id: str) -> InvitationWithGuests | None:

@@ -420,6 +420,10 @@ class ReplicatedEntryStore(ReplicatedStore[VersionedEntry]):
         yield from self._commit([changed], "the change cannot be stored")
         return changed
 
+    def update_all(self, entries: Iterable[VersionedEntry]) -> Change[None]:
+        """Store the next versions of known entries atomically. Raise ProtocolError unavailable if they cannot be written."""
+        yield from self._commit([*map(self._next_version, entries)], "the change cannot be stored")
+
     def write_behind(self, entries: Iterable[VersionedEntry]) -> None:
         """Apply and replicate the next versions of entries at once, and write them in the background. No limit applies.
 

@@ -56,7 +56,7 @@ def decide_renewal(token: Claims, rules: RuleViews, present: Member, now: float)
     Clients fetch tokens by themselves, so a token with the role of the previous one is no decision about the role.
     """
     previous, overrides = present.session.token_claims, present.session.decision
-    overrides = overrides and overrides.with_token(token)
+    overrides = (overrides and overrides.with_token(token)) or rules.role_revocations.overrides_of(token)
     if previous is None or token.role == previous.role:
         return present.role, overrides
     if overrides and overrides.role and RANK[token.role] < min(RANK[previous.role], RANK[overrides.role]):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import re
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from hashlib import blake2b
 from operator import attrgetter
 from typing import Annotated, Any, Final, Literal, NamedTuple, get_args
@@ -512,8 +512,8 @@ def _given(grants: JoinGrants | None) -> dict[str, Any]:
 
 def given_grants(grants: JoinGrants | None) -> dict[str, Any]:
     """Return the grants that an override changes, by their names in tokens."""
-    names = dict(zip(JoinGrants.__struct_fields__, JoinGrants.__struct_encode_fields__, strict=True))
-    return {names[name]: value for name, value in _given(grants).items()}
+    given = _given(grants)
+    return {name: given[field] for name, field in _GRANT_FIELDS.items() if field in given}
 
 
 def combine_grants(earlier: JoinGrants | None, later: JoinGrants | None) -> JoinGrants:
@@ -552,26 +552,49 @@ class RoleAssignment(Struct, frozen=True, array_like=True):
     peer: str
     demoted_at: float | None = None
     """`TokenCutoff.issued_at` if the role is below that of the session's token. Otherwise None."""
-    # Release 0.7 has written an expiry as the fourth element, so a new field must not take that position.
+    unused: float | None = None
+    """Position at which release 0.7 has written an expiry."""
+    token_roles: frozenset[Role] = frozenset()
+    """Roles that the application had given the demoted participant. The demotion also limits newer tokens with these roles."""
 
     @classmethod
-    def of(cls, role: Role, peer: str, cutoff: TokenCutoff | None) -> RoleAssignment:
-        return cls(role, peer) if cutoff is None else cls(role, peer, cutoff.issued_at)
+    def of(cls, role: Role, peer: str, cutoff: TokenCutoff | None, token_roles: Iterable[Role] = ()) -> RoleAssignment:
+        if cutoff is None:
+            return cls(role, peer)
+        return cls(role, peer, cutoff.issued_at, token_roles=frozenset(token_roles))
+
+
+class GrantOrigin(Struct, frozen=True, array_like=True):
+    """Role and value of a grant in the application's token before a change of that grant."""
+
+    role: Role
+    value: bool | tuple[Source, ...]
 
 
 class GrantChange(Struct, frozen=True, array_like=True):
-    """Decision about one grant. None leaves the grant to the token. The other fields are those of a TokenCutoff."""
+    """Decision about one grant. None leaves the grant to the token. The two times are those of a TokenCutoff."""
 
     value: bool | tuple[Source, ...] | None
     made_at: float
     covered_expiry: float | None = None
+    origin: GrantOrigin | None = None
+    """Content of the newer tokens to which a withdrawal also applies. None once the application has changed its tokens."""
+
+
+_GRANT_FIELDS: Final = dict(zip(JoinGrants.__struct_encode_fields__, JoinGrants.__struct_fields__, strict=True))
+"""Field names of the changeable grants, by their names in tokens."""
+
+
+def _origin_in(token: Claims, name: str) -> GrantOrigin:
+    return GrantOrigin(token.role, getattr(token.grants, _GRANT_FIELDS[name]))
 
 
 class RoleDemotions(Struct):
     """Demotions and changes of grants in one room, remembered so that a participant cannot undo them by joining again.
 
-    A token with an issue time after the change restores role and grants. An undated token does not, nor does a token that a node
-    has merely renewed (refreshToken).
+    Sites issue a token for every page load, so a newer token is no decision by itself. A demotion or a withdrawal ends only with a
+    token that has an issue time after the change, and another role or another value of the withdrawn grant. An undated token ends
+    neither, nor does a token that a node has merely renewed (refreshToken). Any newer token ends a grant that was added.
     """
 
     roles: dict[str, tuple[Role, float]] = {}
@@ -580,6 +603,10 @@ class RoleDemotions(Struct):
     """Changed grants and time of the last change (seconds since the Unix epoch), by identity."""
     grant_expiries: dict[str, float] = {}
     """`TokenCutoff.expires_at` by identity, apart from `grants`, whose pairs earlier releases read."""
+    token_roles: dict[str, frozenset[Role]] = {}
+    """`RoleAssignment.token_roles` by identity, if not empty."""
+    grant_origins: dict[str, dict[str, GrantOrigin]] = {}
+    """`GrantChange.origin` by identity and by the grant's name in tokens."""
 
     def role_cutoff(self, identity: str) -> TokenCutoff | None:
         demotion = self.roles.get(identity)
@@ -595,7 +622,48 @@ class RoleDemotions(Struct):
             return None
         changes, when = self.grants[token.identity]
         expiry = self.grant_expiries.get(token.identity)
-        return ClaimOverrides(when, token, grants=changes, covered_expiry=expiry).with_token(token)
+        if overrides := ClaimOverrides(when, token, grants=changes, covered_expiry=expiry).with_token(token):
+            return overrides
+        values = given_grants(changes)
+        lasting = {
+            name: values[name]
+            for name, origin in self.grant_origins.get(token.identity, {}).items()
+            if _origin_in(token, name) in (origin, replace(origin, value=values[name]))  # renewals have the new value
+        }
+        withdrawals = withdrawals_of(msgspec.convert(lasting, JoinGrants), token.grants)
+        return ClaimOverrides(token.decided_at or when, token, grants=withdrawals) if _given(withdrawals) else None
+
+    def withdrawals_from(self, token: Claims) -> JoinGrants:
+        """Return the changes of grants that apply to a token and allow nothing."""
+        overrides = self.overrides_of(token)
+        return withdrawals_of(overrides.grants, Grants()) if overrides and overrides.grants else JoinGrants()
+
+    def origin_of(self, token: Claims, name: str) -> GrantOrigin:
+        """Return the origin for a change of a grant. A renewed token may contain an earlier change, whose origin then stays."""
+        earlier, overrides = self.grant_origins.get(token.identity, {}).get(name), self.overrides_of(token)
+        is_changed = overrides is not None and name in given_grants(overrides.grants)
+        return earlier if earlier is not None and is_changed else _origin_in(token, name)
+
+    def ended_by(self, token: Claims, role: Role) -> dict[tuple[str, str, str], RoleAssignment | GrantChange]:
+        """Return the decisions that confine an identity's demotion and withdrawals to older tokens, if its token has changed.
+
+        The application can then return to its earlier role or grant. `role` is the token's role with the application's overrides.
+        """
+        identity = token.identity
+        values: dict[tuple[str, str, str], RoleAssignment | GrantChange] = {}
+        if token.decided_end is not None:  # a node has signed the token, perhaps with the role or grants from a room
+            return values
+        if identity in self.token_roles and not self._limits_role(replace(token, role=role)):
+            demoted, when = self.roles[identity]
+            older = TokenCutoff(max(when, (token.decided_at or 0.0) - JUST_BEFORE))
+            values["role", identity, ""] = RoleAssignment.of(demoted, "", older)
+        cutoff = self.grant_cutoff(identity)
+        if cutoff is not None and not cutoff.covers(token):
+            changes = given_grants(self.grants[identity][0])
+            for name, origin in self.grant_origins.get(identity, {}).items():
+                if _origin_in(token, name) != origin:
+                    values["grant", identity, name] = GrantChange(changes[name], *cutoff)
+        return values
 
     def grants_replaced_by(self, token: Claims) -> dict[str, Any]:
         """Return the changed grants that a newer token ends (None) or narrows, by their names in tokens."""
@@ -607,8 +675,11 @@ class RoleDemotions(Struct):
     def assign(self, identity: str, assigned: RoleAssignment) -> None:
         """Record a role change, which ends an earlier demotion."""
         self.roles.pop(identity, None)
+        self.token_roles.pop(identity, None)
         if assigned.demoted_at is not None:
             self.roles[identity] = assigned.role, assigned.demoted_at
+            if assigned.token_roles:
+                self.token_roles[identity] = assigned.token_roles
         self._drop_oldest()
 
     def change_grant(self, identity: str, name: str, change: GrantChange) -> None:
@@ -616,6 +687,10 @@ class RoleDemotions(Struct):
         grants, made_at = self.grants.pop(identity, (None, 0.0))
         changed = msgspec.convert(given_grants(grants) | {name: change.value}, JoinGrants)
         self.grants[identity] = changed, max(made_at, change.made_at)
+        origins = self.grant_origins.setdefault(identity, {})
+        origins.pop(name, None)
+        if change.origin is not None and change.value is not None:
+            origins[name] = change.origin
         if change.made_at > made_at:  # the latest change decides, in whichever order a node stores the changes
             self.grant_expiries.pop(identity, None)
         if change.made_at >= made_at and change.covered_expiry is not None:
@@ -624,18 +699,25 @@ class RoleDemotions(Struct):
 
     def _drop_oldest(self) -> None:
         while len(self.roles) > MAX_REVOCATIONS:
-            del self.roles[next(iter(self.roles))]
+            oldest = next(iter(self.roles))
+            del self.roles[oldest]
+            self.token_roles.pop(oldest, None)
         while len(self.grants) > MAX_REVOCATIONS:
             oldest = next(iter(self.grants))
             del self.grants[oldest]
             self.grant_expiries.pop(oldest, None)
+            self.grant_origins.pop(oldest, None)
 
     def role_of(self, claims: Claims) -> Role:
         """Return the role that the holder of a token gets when joining."""
-        cutoff = self.role_cutoff(claims.identity)
-        if cutoff is None or not cutoff.covers(claims):
+        if claims.identity not in self.roles or not self._limits_role(claims):
             return claims.role
         return min(self.roles[claims.identity][0], claims.role, key=RANK.__getitem__)
+
+    def _limits_role(self, claims: Claims) -> bool:
+        """Return whether the demotion of a demoted identity applies to a token."""
+        _, when = self.roles[claims.identity]
+        return claims.role in self.token_roles.get(claims.identity, ()) or TokenCutoff(when).covers(claims)
 
 
 def is_node_recorder(claims: Claims, room: str) -> bool:

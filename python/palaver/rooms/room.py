@@ -592,6 +592,11 @@ class Room:
         self.negotiation.apply_rights(participant)
         return True
 
+    def end_restrictions(self, token: Claims, role: Role) -> None:
+        """Let a token that the application has changed end its holder's demotion or withdrawals. `role` includes overrides."""
+        if values := self.role_revocations.ended_by(token, role):
+            self.decide(values, token.identity, by=None)
+
     def _forbid_data(self, participant: Participant) -> None:
         for part in self.parts:
             part.on_data_forbidden(participant)

@@ -502,6 +502,8 @@ class SessionManager:
         session.ticket, session.connected_at = self._new_ticket(), self.now()
         session.previous_ticket = request.previous_ticket and REJOINED + request.previous_ticket
         room.rules.record_join(participant, claims, self.wall)
+        if room.role_revocations.token_roles or room.role_revocations.grant_origins:
+            room.end_restrictions(request.token_claims, claims.role)
         for notify in self.features.before_join:
             notify(room, participant, claims)
         room.add(participant)

@@ -74,7 +74,12 @@ class Promotion(Struct, frozen=True, array_like=True):
         has_changed_grants = cutoff is not None and cutoff.covers(claims) and not cutoff.seems_newer(claims)
         if has_changed_grants and claims.decided_at == self.decided_at:
             return True
-        return self.token_rights <= _rights_of(claims.grants)
+        held = _rights_of(claims.grants)
+        if cutoff is not None and not cutoff.covers(claims):  # the room's own withdrawals say nothing about the token
+            unlimited = replace(claims, grants=Grants())
+            limited = ClaimOverrides(0.0, unlimited, grants=demotions.withdrawals_from(claims)).claims
+            held |= _rights_of(unlimited.grants) - _rights_of(limited.grants)
+        return self.token_rights <= held
 
 
 class Standing(Struct, frozen=True, array_like=True):

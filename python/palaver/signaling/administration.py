@@ -34,10 +34,10 @@ from palaver.protocol.methods.room_admin import (
     SetRole,
     SetRoleResult,
 )
-from palaver.protocol.types import Source
+from palaver.protocol.types import Role, Source
 from palaver.protocol.webhooks import EventName, WebhookActor, WebhookBanOrRevocation, WebhookInvitation
 from palaver.records.bans import OPERATOR_RANK, BanRecord, BanStore
-from palaver.records.invitations import Invitations
+from palaver.records.invitations import ROLE_AFTER_REVOCATION, Invitations, invitation_of
 from palaver.records.write_queue import Change, Deferred, WriteQueue, durable
 from palaver.rooms import observer
 from palaver.rooms.observer import EXTERNAL_ACTOR, RemovalCause, RoomChangeEvent
@@ -137,6 +137,11 @@ class ModerationService:
     send_token: Callable[[SignalingSession], None] = field(init=False, default=lambda session: None)
     """Function that sends a participant a token with its changed grants, if this node can sign one."""
     features: list[SignalingFeature] = field(init=False, default_factory=list)
+    _rooms_to_check: dict[str, bool] = field(init=False, default_factory=dict)
+    """Rooms whose invitations have changed since `_follow_invitations`, each with whether a change was a revocation."""
+
+    def __post_init__(self) -> None:
+        self.invitations.on_role_ended(self._check_invitations_soon)
 
     @property
     def writes(self) -> WriteQueue:
@@ -214,7 +219,7 @@ class ModerationService:
         return UpdatePeerResult(room.version, name, attributes)
 
     def set_grants(self, room: Room, target: Participant, grants: JoinGrants, actor: Principal = OPERATOR) -> None:
-        """Change grants of a participant until the application issues a newer token. None keeps a grant unchanged.
+        """Change grants of a participant until the application's tokens end the change. None keeps a grant unchanged.
 
         The change also applies if the participant joins again: the room remembers it, and the client gets a renewed token.
         """
@@ -224,7 +229,10 @@ class ModerationService:
         demotions = room.role_revocations
         cutoff = TokenCutoff.of_change(token, self.wall()).after(demotions.grant_cutoff(token.identity))
         changes = (demotions.grants_replaced_by(token) | given_grants(grants)).items()
-        values = {("grant", token.identity, name): GrantChange(value, *cutoff) for name, value in changes}
+        values = {
+            ("grant", token.identity, name): GrantChange(value, *cutoff, demotions.origin_of(token, name))
+            for name, value in changes
+        }
         room.decide(values, actor.identity, by=None)
         by, could_publish = room.dispatcher.visible_actor(actor.peer), target.may_publish_media
         room.override_grants(target, grants, cutoff, by)
@@ -282,13 +290,16 @@ class ModerationService:
         if RANK[params.role] > target.rank:
             self.sessions.capacity.check_listing(room, target, by_moderator=True)
         if may_change:  # otherwise the participant already has this role: a repeated request
-            token = target.session.token_claims
-            assert token is not None, "every participant has a token"
-            cutoff = TokenCutoff.of_change(token, self.wall()).after(room.role_revocations.role_cutoff(target.identity))
-            is_demotion = RANK[params.role] < _rank_by_token(target)
-            assigned = RoleAssignment.of(params.role, target.peer, cutoff if is_demotion else None)
-            room.decide({("role", target.identity, ""): assigned}, actor.identity, actor.peer)
+            self._assign_role(room, target, params.role, actor.identity, actor.peer)
         return SetRoleResult(target.role, target.effective_grants, room.version)
+
+    def _assign_role(self, room: Room, target: Participant, role: Role, author: str, by: str) -> None:
+        token, claims, demotions = target.session.token_claims, target.session.claims, room.role_revocations
+        assert token is not None and claims is not None, "every participant has a token"
+        cutoff = TokenCutoff.of_change(token, self.wall()).after(demotions.role_cutoff(target.identity))
+        token_roles = token.role, claims.role, *demotions.token_roles.get(target.identity, ())
+        assigned = RoleAssignment.of(role, target.peer, cutoff if RANK[role] < RANK[claims.role] else None, token_roles)
+        room.decide({("role", target.identity, ""): assigned}, author, by)
 
     def kick(self, room: Room, params: KickUser, actor: Principal) -> Deferred[KickUserResult]:
         """Run `kick_as_change`. A kick without a ban or revocation never waits."""
@@ -419,9 +430,19 @@ class ModerationService:
         self._end_sessions(covered, actor, reason, ban_id)
         for record in records:
             self._end_standings(identity, record.room, actor)
+            self._approve_other_guests(record)
         for record, listener in product(records, self.sessions.ban_listeners):
             listener(identity, record.room)
         return len(covered)
+
+    def _approve_other_guests(self, record: BanRecord) -> None:
+        """Let the guests who were in the room before a ban reload without knocking, if they share the banned guest's invitation."""
+        id = invitation_of(record.identity) if record.kind == "ban" else None
+        room = self.sessions.rooms.get(self.invitations.room_of(id)) if id else None
+        if id and room is not None and record.bans_from(room.id):
+            present = room.participants.values()
+            earlier = (guest.identity for guest in present if guest.joined_at <= record.made_at * 1000)
+            self.invitations.approve_present(id, earlier)
 
     def _end_standings(self, identity: str, scope: str, actor: Principal) -> None:
         """End the promotions and admissions of an identity in the rooms where it is absent. An empty `scope` is all rooms."""
@@ -473,11 +494,45 @@ class ModerationService:
 
     @durable
     def revoke_invitation(self, room: str, id: str, actor: Principal) -> Change[bool]:
-        """Revoke an invitation. Return False if it was already unusable. Raise what `Invitations.revoke` raises."""
+        """Revoke an invitation, and end the role that it has given, together with the invitations that came from that role.
+
+        Return False if the invitation was already unusable. Raise what `Invitations.revoke` raises.
+        """
         revoked = yield from self.invitations.revoke(room, id, actor.rank)
-        if revoked is not None:
-            self._observe_invitation("invitation_revoked", revoked, actor)
-        return revoked is not None
+        for invitation in revoked:
+            self._observe_invitation("invitation_revoked", invitation, actor)
+        if revoked and room in self.sessions.rooms:
+            self.end_revoked_roles(self.sessions.rooms[room])
+        return bool(revoked)
+
+    def end_revoked_roles(self, room: Room) -> None:
+        """Demote the guests who have their role from a revoked invitation, and not from a promotion or a later `setRole`."""
+        kept = RANK[ROLE_AFTER_REVOCATION]
+        for guest in [participant for participant in room.participants.values() if participant.rank > kept]:
+            id = invitation_of(guest.identity)
+            revocation = self.invitations.find_revocation(id) if id else None
+            if revocation is None or guest.rank > RANK[revocation.role]:
+                continue
+            decisions = room.rules.table.get(("role", guest.identity, ""), ())
+            if not any(
+                decision.stamp.at >= revocation.at * 1e6
+                and not self.invitations.is_revoked(invitation_of(decision.stamp.author) or "")
+                for decision in decisions
+            ):
+                self._assign_role(room, guest, ROLE_AFTER_REVOCATION, OPERATOR.identity, EXTERNAL_ACTOR)
+
+    def _check_invitations_soon(self, room: str, is_revocation: bool) -> None:
+        if not self._rooms_to_check:
+            self.sessions.timers.call_at(self.sessions.now(), self._follow_invitations)
+        self._rooms_to_check[room] = is_revocation or self._rooms_to_check.get(room, False)
+
+    def _follow_invitations(self) -> None:
+        """Apply the revocations of invitations from any node or worker."""
+        changed, self._rooms_to_check = self._rooms_to_check, {}
+        for id in changed:
+            self.invitations.revoke_orphans(id)
+        for room in [*self.sessions.rooms.values()] if any(changed.values()) else ():  # guests may have been moved
+            self.end_revoked_roles(room)
 
     def close_room(self, room: Room, actor: Principal, reason: str = "") -> int:
         """Remove all participants and close the room. Return how many there were."""

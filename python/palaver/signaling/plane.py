@@ -151,7 +151,13 @@ class SignalingPlane:
         self.ends = SessionEnds(self.register, wall)
         self.sessions.record_end, self.sessions.record_closed = self.ends.record, self.ends.record_closed
         self.invitations = Invitations(
-            self.register, node, wall, entropy, live, check_lifetime=self.cluster_clock.check_lifetime
+            self.register,
+            node,
+            wall,
+            entropy,
+            live,
+            check_lifetime=self.cluster_clock.check_lifetime,
+            has_banned_guest=lambda id, room: self.rulings.bans_guest_of(id, room, wall()),
         )
         self.administration = ModerationService(self.sessions, self.rulings, wall, self.invitations)
         self.rule_store = RuleStore(self.register, self.sessions, forwarding, wall)

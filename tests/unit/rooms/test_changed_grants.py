@@ -1,4 +1,4 @@
-"""Changes of grants reach the client, and outlast its session until the application issues a newer token."""
+"""Changes of grants reach the client, and outlast its session until the application changes its tokens."""
 
 from __future__ import annotations
 
@@ -49,14 +49,14 @@ def test_grants_added_in_one_room_do_not_apply_to_the_renewed_token_in_other_roo
     assert (elsewhere["canSubscribe"], elsewhere["canPublishSources"]) == (False, ["camera"])
 
 
-def test_withdrawn_grant_stays_withdrawn_for_the_old_token_but_not_for_a_newer_one(stage: Stage) -> None:
+def test_withdrawn_grant_stays_withdrawn_for_the_old_token_and_for_a_newer_one(stage: Stage) -> None:
     alice, old = stage.enter("alice"), stage.token("alice")
     set_grants(stage.plane, alice, can_publish=False, can_update_own_metadata=False)
     stage.advance(1)
     assert stage.connect(bearer=old).call("validateToken", room="room", action="publish")["why"] == "canPublish"
     you = stage.connect().join(token=old, name="Chosen")["you"]
     assert (you["grants"]["canPublish"], you.get("name", "")) == (False, "")
-    assert grants_at_join(stage, stage.token("alice"))["canPublish"]
+    assert not grants_at_join(stage, stage.token("alice"))["canPublish"]
 
 
 def test_withdrawn_grant_stays_withdrawn_when_an_invited_guest_rejoins(stage: Stage, owner: Client) -> None:

@@ -1,4 +1,4 @@
-"""A new token with a date ends a demotion or a change of grants. A token without a date can only take rights away."""
+"""Only a new token with a date and a changed role or grant ends a demotion or a withdrawal. Other tokens only take rights away."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import msgspec
 import pytest
 
 from harness.processes.settings import KEY_ID, SECRET
-from harness.simulation.plane import Stage
+from harness.simulation.plane import Refusal, Stage
 from palaver.protocol.joins import JoinGrants
 from palaver.sharing.replica.continuation import continue_room
 from palaver.sharing.replica.snapshot import Snapshot, take_snapshot
@@ -73,10 +73,10 @@ def undated(stage: Stage) -> Meeting:
 
 @pytest.mark.parametrize("changes_owner", [False, True])
 @pytest.mark.parametrize("delay", [0.0, 30.0])
-def test_only_dated_tokens_from_the_second_of_a_restriction_onwards_end_it(
+def test_only_dated_tokens_with_another_role_from_the_second_of_a_restriction_onwards_end_it(
     meeting: Meeting, delay: float, changes_owner: bool
 ) -> None:
-    old = [meeting.issue()]
+    old = [meeting.issue(), meeting.issue(role="presenter")]
     meeting.stage.advance(5.5)
     assert meeting.joins_as_publisher(meeting.issue())
     for _ in range(3):
@@ -88,9 +88,78 @@ def test_only_dated_tokens_from_the_second_of_a_restriction_onwards_end_it(
     if changes_owner:
         meeting.change_owner()
     assert not any(map(meeting.joins_as_publisher, old))
-    assert meeting.joins_as_publisher(meeting.issue()) == meeting.is_dated
+    assert meeting.joins_as_publisher(meeting.issue(role="presenter")) == meeting.is_dated
     assert meeting.joins_as_publisher(meeting.renew()) == meeting.is_dated
     assert not any(map(meeting.joins_as_publisher, old))
+
+
+@pytest.mark.parametrize("changes_owner", [False, True])
+def test_next_ordinary_token_of_the_site_ends_no_restriction(meeting: Meeting, changes_owner: bool) -> None:
+    assert meeting.joins_as_publisher(meeting.issue())
+    meeting.restrict()
+    if changes_owner:
+        meeting.change_owner()
+    for _ in range(2):
+        meeting.stage.advance(5)
+        assert not meeting.joins_as_publisher(meeting.issue())  # a reload
+        assert not meeting.joins_as_publisher(meeting.renew())
+        meeting.stage.advance(5)
+        meeting.ada.call("refreshToken", token=meeting.issue())
+        with pytest.raises(Refusal, match="forbidden"):
+            meeting.ada.call("createProducer", transport="t", kind="audio", source="microphone")
+
+
+@pytest.mark.parametrize("meeting", ["dated grants"], indirect=True)
+def test_repeated_withdrawal_from_a_renewed_token_outlasts_a_reload(meeting: Meeting) -> None:
+    meeting.join(meeting.issue())
+    for _ in range(2):
+        meeting.restrict()
+        meeting.stage.advance(5)
+        meeting.join(meeting.renew())  # this token has the withdrawal
+        meeting.restrict()
+        meeting.stage.advance(5)
+        assert not meeting.joins_as_publisher(meeting.issue())
+    meeting.change_grants(can_publish=True)
+    meeting.stage.advance(5)
+    assert meeting.joins_as_publisher(meeting.issue())
+
+
+@pytest.mark.parametrize("meeting", ["dated grants", "dated role"], indirect=True)
+@pytest.mark.parametrize("is_sent_in_session", [False, True])
+def test_application_that_has_changed_its_tokens_can_return_to_the_earlier_ones(
+    meeting: Meeting, is_sent_in_session: bool
+) -> None:
+    meeting.join(held := meeting.issue())
+    meeting.restrict()
+    meeting.stage.advance(5)
+    changed = meeting.issue(role="observer") if meeting.changes_role else meeting.issue(canPublish=False)
+    if is_sent_in_session:
+        meeting.ada.call("refreshToken", token=changed)
+    else:
+        meeting.join(changed)
+    meeting.stage.advance(5)
+    assert meeting.joins_as_publisher(meeting.issue())
+    assert not meeting.joins_as_publisher(held)
+
+
+@pytest.mark.parametrize("meeting", ["dated grants"], indirect=True)
+def test_newer_token_ends_added_grants_and_decides_a_grant_that_it_changes(meeting: Meeting) -> None:
+    meeting.join(meeting.issue(canPublish=False, canSubscribe=False))
+    meeting.change_grants(can_publish=False, can_subscribe=True, can_publish_sources=("camera",))
+    meeting.stage.advance(5)
+    grants = meeting.join(meeting.issue(canSubscribe=False))["grants"]
+    assert (grants["canPublish"], grants["canSubscribe"], grants["canPublishSources"]) == (True, False, ["camera"])
+
+
+@pytest.mark.parametrize("meeting", ["dated grants"], indirect=True)
+def test_withdrawal_does_not_cost_a_promotion_at_a_reload(meeting: Meeting) -> None:
+    meeting.join(meeting.issue())
+    meeting.owner.call("setRole", peer=meeting.ada.peer, role="moderator")
+    meeting.restrict()
+    meeting.stage.advance(5)
+    you = meeting.join(meeting.issue())
+    assert (you["role"], you["grants"]["canPublish"]) == ("moderator", False)
+    assert meeting.join(meeting.issue(canSubscribe=False))["role"] == "participant"
 
 
 def test_held_token_undoes_no_change_of_its_own_second(meeting: Meeting) -> None:
@@ -111,8 +180,8 @@ def test_token_with_a_longer_life_that_was_used_before_undoes_nothing(meeting: M
 
 @pytest.mark.parametrize("meeting", ["dated grants", "dated role"], indirect=True)
 def test_token_that_ended_one_change_does_not_end_the_next(meeting: Meeting) -> None:
-    for _ in range(2):
-        assert meeting.joins_as_publisher(token := meeting.issue())
+    for role in "participant", "presenter":
+        assert meeting.joins_as_publisher(token := meeting.issue(role=role))
         meeting.stage.advance(5)
         meeting.restrict()
         assert not meeting.joins_as_publisher(token)
@@ -144,12 +213,13 @@ def test_spare_token_from_before_a_restriction_does_not_end_it(meeting: Meeting,
     assert not meeting.joins_as_publisher(meeting.renew())
 
 
-def test_dated_token_ends_the_restriction_of_an_undated_one(meeting: Meeting) -> None:
+def test_dated_token_with_another_role_ends_the_restriction_of_an_undated_one(meeting: Meeting) -> None:
     assert meeting.joins_as_publisher(meeting.issue())
     meeting.stage.advance(1)
     meeting.restrict()
     meeting.is_dated = True
-    assert meeting.joins_as_publisher(meeting.issue())
+    assert not meeting.joins_as_publisher(meeting.issue())
+    assert meeting.joins_as_publisher(meeting.issue(role="presenter"))
 
 
 @pytest.mark.parametrize("changes_owner", [False, True])

@@ -296,7 +296,7 @@ def test_set_role_is_limited_to_the_callers_own_role(owner: Client, moderator: C
     assert bob.call("lockRoom")["changed"] is True
 
 
-def test_role_demotion_persists_across_rejoins_until_the_client_has_a_newer_token(stage: Stage, owner: Client) -> None:
+def test_role_demotion_persists_across_rejoins_until_a_token_has_another_role(stage: Stage, owner: Client) -> None:
     stage.advance(2)
     old = stage.token("mo", role="moderator")
     moderator = stage.connect()
@@ -325,7 +325,8 @@ def test_role_demotion_persists_across_rejoins_until_the_client_has_a_newer_toke
         stage.connect().call("join", room="room", token=old)
     owner.call("unlockRoom")
     stage.advance(2)
-    assert stage.connect().join(token=stage.token("mo", role="moderator"))["you"]["role"] == "moderator"
+    assert stage.connect().join(token=stage.token("mo", role="moderator"))["you"]["role"] == "observer"
+    assert stage.connect().join(token=stage.token("mo", role="presenter"))["you"]["role"] == "presenter"
     assert stage.connect().join("elsewhere", token=old)["you"]["role"] == "moderator"
 
 

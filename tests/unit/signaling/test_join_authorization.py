@@ -145,6 +145,19 @@ def test_newer_token_overrides_the_grants_from_join_authorization(stage: Stage, 
     alice.call("createProducer", id="cam", transport="t", kind="video", source="camera")
 
 
+def test_usual_answer_of_the_application_undoes_no_moderation_at_a_reload(
+    stage: Stage, application: Application
+) -> None:
+    olivia = join(stage, stage.token("olivia", role="owner"))
+    application.reply = JoinAuthorizationResponse(True, role="moderator", grants=JoinGrants(can_publish=True))
+    alice, room = join(stage), stage.plane.sessions.rooms["room"]
+    olivia.call("setRole", peer=alice.peer, role="participant")
+    stage.plane.administration.set_grants(room, room.participants[alice.peer], JoinGrants(can_publish=False))
+    stage.advance(10.0)
+    you = join(stage).call("join", room="room")["you"]
+    assert (you["role"], you["grants"]["canPublish"]) == ("participant", False)
+
+
 def test_room_lock_set_while_join_authorization_is_pending_refuses_the_join(
     stage: Stage, application: Application
 ) -> None:

@@ -109,6 +109,7 @@ class Grant(Kind):
     type, is_right = GrantChange, True
 
     def stricter(self, earlier: GrantChange, later: GrantChange) -> GrantChange:
+        later = replace(later, origin=earlier.origin or later.origin)
         if isinstance(earlier.value, tuple) and isinstance(later.value, tuple):  # no sources stand for all sources
             common = tuple(source for source in earlier.value if source in later.value)
             return replace(later, value=common or later.value or earlier.value)

@@ -62,6 +62,7 @@ def _resume_room(plane: SignalingPlane, room: Room) -> Steps:
     for part in room.parts:
         part.resume()
     plane.prepared.apply_to_open_room(room)
+    plane.administration.end_revoked_roles(room)
     if len(plane.rulings):  # deferred, because the room may close, and the caller still needs the room
         plane.sessions.timers.call_at(plane.sessions.now(), partial(plane.administration.enforce_in, room.id))
 
@@ -87,6 +88,7 @@ def merge_copy(plane: SignalingPlane, remote: Snapshot, clock_offset: float) -> 
                 yield
         elif room.log.epoch <= remote.last_epoch:
             merge_decisions(room, remote, plane.sessions, clock_offset)
+        plane.administration.end_revoked_roles(room)
         plane.rule_store.follow(room)
         plane.sessions.deliver_all()
 

@@ -205,7 +205,7 @@ class AuthHandler:
 
         Raise ProtocolError for an invalid or revoked token, or if its holder is banned.
         """
-        claims = self.verifier.verify_server(token)
+        claims = self.invitations.without_revoked_role(self.verifier.verify_server(token))
         self.check_bans(claims, None)
         return claims
 
@@ -358,7 +358,7 @@ class AuthHandler:
         return claims
 
     def _verify_participant(self, token: str) -> Claims:
-        claims = self.invitations.claims_of(token) or self.verifier.verify(token)
+        claims = self.invitations.claims_of(token) or self.invitations.without_revoked_role(self.verifier.verify(token))
         self.ban_store.check_token(claims, self.wall())
         return claims
 

@@ -491,6 +491,9 @@ class SessionHandler:
             reason = reply.reason or "the application has refused your join"
             raise ProtocolError("forbidden", reason, need="application")
         grants = reply.grants if request.decision is None else combine_grants(request.decision.grants, reply.grants)
+        if reply.grants is not None:  # the application's usual answer must not undo a withdrawal
+            demotions = self.sessions.rules_at(request.room).role_revocations
+            grants = combine_grants(grants, demotions.withdrawals_from(request.token_claims))
         decision = ClaimOverrides(now, request.token_claims, reply.role, grants, reply.name, reply.attributes)
         return replace(
             request,
