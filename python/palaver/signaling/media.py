@@ -762,7 +762,9 @@ class MediaEventHandler:
     on_lossy_message: Callable[[SignalingSession, bytes], None]
     """Handler of messages from data channels with the label `lossy`."""
     data_handlers: dict[str, DataChannelHandler] = field(default_factory=dict)
-    """Handlers of data channels with other labels than `lossy`, by label. Data channels without a handler are ignored."""
+    """Handlers of data channels with other labels than `lossy`, by label."""
+    on_custom_data: Callable[[Room, Participant, bytes], None] = lambda room, participant, data: None
+    """Handler of the messages from data channels whose label has no handler."""
 
     def set_blocked(self, session: SignalingSession, is_blocked: bool) -> None:
         """Stop or continue all media and data from and to a participant at the media node. The transports stay connected."""
@@ -922,9 +924,12 @@ class MediaEventHandler:
             return
         role = room.role_in_chat(participant)
         rights = participant.transport_rights if participant.hidden else MediaRights.of(participant.grants, role)
-        if (handler := self.data_handlers.get(label)) and "data" in rights.sends:
+        if "data" in rights.sends:
             room.media.data_sources[handle.peer] = handle
-            handler.received(room, participant, label, data, is_text)
+            if handler := self.data_handlers.get(label):
+                handler.received(room, participant, label, data, is_text)
+            else:
+                self.on_custom_data(room, participant, data)
             self.sessions.deliver_all()
 
 

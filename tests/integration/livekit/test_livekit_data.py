@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
 from livekit.protocol.models import ParticipantInfo
 from livekit.protocol.room import PerformRpcRequest, PerformRpcResponse, RoomParticipantIdentity
 
@@ -66,6 +67,8 @@ async def test_hidden_livekit_client_sends_data_and_text_without_a_name_and_answ
         await bot.run("text", "two", [])
         state = await lena.until(lambda state: len(state["messages"]) == 2, "gets both")
         assert (state["messages"], [*state["participants"]]) == ([["", "news", "one"], ["", "text", "two"]], ["lena"])
+        with pytest.raises(AssertionError, match="hidden participant cannot call"):
+            await bot.run("call", "lena", "hello")
 
         token = server_token(roomAdmin=True, room=ROOM)
         request = PerformRpcRequest(room=ROOM, destination_identity="bot", method="greet", payload="hello")

@@ -15,7 +15,7 @@ from typing import Annotated, Any, Final
 
 import msgspec
 from google.protobuf.message import DecodeError
-from livekit.protocol.models import DataPacket, UserPacket
+from livekit.protocol.models import DataPacket, RpcAck, RpcError, RpcResponse, UserPacket
 from msgspec import Meta, Struct
 
 from palaver.admin.callers import current_claims, is_person, moderator_of
@@ -63,6 +63,13 @@ MAX_NONCES: Final = 10_000
 UNFORWARDED_KINDS: Final = frozenset({None, "speaker", "metrics"})
 """Kinds of packets that reach nobody: unknown ones, active speakers, which only a server may announce, and metrics, which need
 a permission that no participant has here."""
+RPC_STREAM_TOPIC: Final = "lk.rpc_request"
+RPC_STREAM_ID: Final = "lk.rpc_request_id"
+"""Topic of the stream in which newer SDKs send an RPC request, and the stream's attribute with the request's id."""
+HIDDEN_CALLER: Final = RpcError(
+    code=1505, message="a hidden participant cannot call RPC methods: no response would reach it"
+)
+"""Error for the RPC calls of hidden participants, with LiveKit's code SEND_FAILED."""
 
 
 class DataBody(MessageBody, forbid_unknown_fields=True):
@@ -107,6 +114,7 @@ class DataPacketRouter:
         """Internal admin operations that other nodes call at the owner of a room."""
         plane.media_reports.data_handlers |= dict.fromkeys((RELIABLE, LOSSY), self)
         plane.media_reports.data_handlers[DATA_TRACK_LABEL] = DataTrackRouter()
+        plane.media_reports.on_custom_data = self.received_custom
         plane.sessions.features.get(LiveKitData).send = self.send
 
     def opened(self, room: Room, participant: Participant, label: str) -> None:
@@ -128,9 +136,7 @@ class DataPacketRouter:
         kind = packet.WhichOneof("value")
         if kind in UNFORWARDED_KINDS or (kind == "transcription" and not _is_agent(participant)):
             return
-        if self._is_repeated(room, participant.peer, packet.user.nonce):
-            return
-        if kind in ("rpc_ack", "rpc_response") and self.intercept_rpc(participant, packet):
+        if self._is_repeated(room, participant.peer, packet.user.nonce) or self._takes_rpc(room, participant, packet):
             return
         audience, addressed = room.dispatcher.audience, _recipients(room, packet)
         if room.is_chat_closed_to(participant):  # LiveKit's protocol cannot refuse a packet
@@ -163,6 +169,27 @@ class DataPacketRouter:
             message = SendMessage(topic, data_of(packet.user.payload), to=to, lossy=label == LOSSY)
             with audience.prepaid() if audience is not None and participant.is_viewer else nullcontext():
                 self._convert(participant, message)
+
+    def received_custom(self, room: Room, participant: Participant, data: bytes) -> None:
+        """Forward a message from a channel with a custom label to everybody as a reliable user packet, like LiveKit's server."""
+        if participant.peer in data_clients(room):
+            self.received(
+                room, participant, RELIABLE, DataPacket(user=UserPacket(payload=data)).SerializeToString(), False
+            )
+
+    def _takes_rpc(self, room: Room, sender: Participant, packet: DataPacket) -> bool:
+        """Return whether the node has consumed an RPC packet: a response to its own call, or a hidden participant's request."""
+        if packet.HasField("rpc_ack") or packet.HasField("rpc_response"):
+            return self.intercept_rpc(sender, packet)
+        if not sender.hidden or (id := _rpc_request_id(packet)) is None:
+            return False
+        callee = next(iter(packet.destination_identities), "")
+        for reply in (
+            DataPacket(participant_identity=callee, rpc_ack=RpcAck(request_id=id)),
+            DataPacket(participant_identity=callee, rpc_response=RpcResponse(request_id=id, error=HIDDEN_CALLER)),
+        ):
+            self._send_packet(room, RELIABLE, [sender.peer], reply, OPERATOR.peer)
+        return True
 
     def _is_repeated(self, room: Room, sender: str, nonce: bytes) -> bool:
         """Return whether a sender has used a nonce before, and remember the nonce. Packets without a nonce are never repeats."""
@@ -253,6 +280,14 @@ class DataPacketRouter:
         if peer in data_clients(room):
             self.delivery.replay(room, peer, call.body.received)
         return EMPTY
+
+
+def _rpc_request_id(packet: DataPacket) -> str | None:
+    """Return the id of the RPC request that a packet contains or begins, or None."""
+    if packet.HasField("rpc_request"):
+        return packet.rpc_request.id
+    header = packet.stream_header
+    return header.attributes.get(RPC_STREAM_ID) if header.topic == RPC_STREAM_TOPIC else None
 
 
 def _reads_messages(participant: Participant) -> bool:

@@ -63,6 +63,33 @@ def test_non_livekit_clients_get_livekit_user_packets_as_messages_and_no_other_p
     assert len(packets.media.sent) == 2, "Bob got each packet once"
 
 
+def test_data_on_a_channel_with_a_custom_label_reaches_the_others_as_a_user_packet(packets: Packets) -> None:
+    silent = packets.stage.enter_with("silent", canPublishData=False)
+    packets.send(silent, b"forbidden", "telemetry")
+    packets.send(packets.alice, b"42", "telemetry")
+    ((to, label, packet),) = packets.media.sent
+    assert (to, label) == ({packets.bob.peer}, RELIABLE)
+    assert (packet.participant_identity, packet.user.payload) == ("alice", b"42")
+    assert [message["data"] for message in packets.carol.take("message")] == ["42"]
+
+
+@pytest.mark.parametrize(
+    "call",
+    [
+        {"rpc_request": {"id": "1"}},
+        {"stream_header": {"topic": "lk.rpc_request", "attributes": {"lk.rpc_request_id": "1"}}},
+    ],
+    ids=["packet", "stream"],
+)
+def test_rpc_of_a_hidden_livekit_client_gets_an_error_and_calls_nobody(packets: Packets, call: dict[str, Any]) -> None:
+    sender = packets.stage.enter_with("sam", hidden=True)
+    packets.open(sender)
+    packets.send(sender, DataPacket(destination_identities=["bob"], **call))
+    assert [to for to, *_ in packets.media.sent] == [{sender.peer}] * 2
+    response = packets.media.sent[-1][2].rpc_response
+    assert (response.request_id, "hidden" in response.error.message) == ("1", True)
+
+
 def test_addressed_livekit_data_packet_reaches_only_its_recipients(packets: Packets) -> None:
     user = UserPacket(payload=b"psst")
     packets.send(packets.alice, DataPacket(destination_identities=["carol", "nobody"], user=user))
