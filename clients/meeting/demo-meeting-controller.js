@@ -41,6 +41,7 @@ export class MeetingController extends CallController {
   constructor(options, devices, client, { records = false, name }) {
     super({ ...options, videos: "shown" }, devices, client);
     this.preferredKind = options.call ?? undefined;
+    this.records = records;
     setUpAccessControls(client, this.guests);
     setUpChat(this.chat, client);
     this.#server = new ServerStatus(client, () => this.call?.connections ?? []);
@@ -58,7 +59,7 @@ export class MeetingController extends CallController {
   makeCall() {
     const preferred = this.preferredKind;
     this.preferredKind = undefined; // applies to the first call only, because a recreated room has its own kind
-    return createCall(this.client, preferred);
+    return createCall(this.client, preferred, this.records);
   }
 
   /** @override @protected @param {Call} call */

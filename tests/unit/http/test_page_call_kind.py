@@ -10,10 +10,10 @@ pytestmark = needs_node
 
 KIND = """async (cases) => {
     const { chooseCallKind } = await import("./demo-call-kind.js");
-    return cases.map(([call, people, wished]) => {
+    return cases.map(([call, people, wished, records]) => {
         const peers = new Map(people.map(([said], peer) => [peer, { peer, attributes: said ? { call: said } : {} }]));
         const sent = people.flatMap(([, label], peer) => (label === null ? [] : [[peer, { peer, label }]]));
-        return chooseCallKind({ room: { call }, peers, producers: new Map(sent) }, wished ?? undefined);
+        return chooseCallKind({ room: { call }, peers, producers: new Map(sent) }, wished ?? undefined, records);
     });
 }"""
 
@@ -33,3 +33,8 @@ def test_meeting_page_chooses_p2p_or_sfu_from_the_room_and_from_legacy_participa
         ("node", [("nonsense", None)], None, "node"),
     ]
     assert run_in_node(KIND, [each[:-1] for each in cases]) == [each[-1] for each in cases]
+
+
+def test_no_participant_takes_the_page_out_of_the_sfu_at_a_node_that_records() -> None:
+    cases = [("node", [("p2p", "p2p")], None, True), ("node", [(None, None)], "p2p", True), ("p2p", [], "node", True)]
+    assert run_in_node(KIND, cases) == ["node", "node", "p2p"]

@@ -13,6 +13,9 @@ from harness.simulation.nodes import Cluster
 from harness.simulation.plane import Client, Stage
 from harness.simulation.slow_media import SlowMedia
 from palaver.auth.tokens import TokenVerifier
+from palaver.protocol.methods.invitation import CreateInvitation
+from palaver.protocol.types import Role
+from palaver.signaling.administration import OPERATOR
 from palaver.token_issuing import issue_token
 
 
@@ -56,6 +59,21 @@ def test_call_mode_precedence_is_token_then_join_parameter_then_setting(
     setting: str, claim: str | None, wish: str | None, found: str
 ) -> None:
     assert join(stage(call=setting), "alice", claim, wish)[1] == found
+
+
+@pytest.mark.parametrize(("role", "found"), [("participant", "node"), ("moderator", "p2p")])
+def test_guest_of_an_invitation_chooses_the_call_mode_only_as_a_moderator(role: Role, found: str) -> None:
+    made = stage()
+    code = made.plane.administration.invite("room", CreateInvitation(role=role), OPERATOR).code
+    assert made.connect().join(token=f"{code}~abcdefgh", call="p2p")["room"]["call"] == found
+
+
+def test_only_a_moderator_or_a_token_chooses_p2p_at_a_node_that_records() -> None:
+    made = Stage(node_settings(recording={"folder": "recordings"}))
+    made.plane.streams.nodes = {"media": SlowMedia()}
+    tokens = {"room": claimed(made, "alice", "p2p"), "a": made.token("bob", "moderator"), "b": made.token("carol")}
+    found = [made.connect().join(room, token=token, call="p2p")["room"]["call"] for room, token in tokens.items()]
+    assert found == ["p2p", "p2p", "node"]
 
 
 def test_call_mode_is_p2p_without_a_media_node() -> None:

@@ -71,7 +71,7 @@ class Join(Params):
     offer: JoinOffer | None = None
     call: Annotated[
         CallKind | None,
-        Meta(description="Kind of call, if this join creates the room."),
+        Meta(description="Kind of call, if this join creates the room and may choose. The reply has the actual kind."),
     ] = None
     traits: ClientTraits | None = None
     data_packets: Annotated[

@@ -38,6 +38,7 @@ from palaver.protocol.methods.session import (
     SessionInfo,
 )
 from palaver.protocol.text import check_name, name_violation
+from palaver.protocol.types import CallKind
 from palaver.records.invitations import Invitations
 from palaver.records.session_ends import SessionEnd, SessionEnds
 from palaver.records.write_queue import completed
@@ -264,7 +265,7 @@ class SessionHandler:
             params.attributes if may_set_name else None,
             params.subscribe,
             params.on_duplicate if earlier_session is None else "replace",
-            self.streams.kind_of_call(claims.call or params.call),
+            self.streams.kind_of_call(claims.call or (params.call and self._allowed_call(effective, params))),
             decision,
             bool(params.producers),
             int(self.wall() * 1000),
@@ -293,6 +294,14 @@ class SessionHandler:
             self._joining[claims.identity] += 1
             return self._join_async(message, request, params, join_policy)
         return self.add_participant(message, request, params)
+
+    def _allowed_call(self, claims: Claims, params: Join) -> CallKind | None:
+        """Return the kind of call that a join asks for, or None if the choice is not the client's.
+
+        The node can neither record peer-to-peer media nor enforce mutes on them, and the choice lasts for the whole meeting.
+        """
+        needs_moderator = claims.invitation or (params.call == "p2p" and self.settings.recording.folder)
+        return None if needs_moderator and not is_moderator(self.sessions.role_at(params.room, claims)) else params.call
 
     def _admit(self, message: Message, request: JoinRequest, room: Room | None) -> Wait | None:
         """Return a wait if the node is too busy for a newcomer. Those with a seat, or for a reserved room, always pass."""
