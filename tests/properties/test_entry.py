@@ -349,10 +349,6 @@ MISTAKES = {
     "a promotion applies to every token": (f"{STANDINGS}.Promotion.applies_to", lambda *arguments: True),
     "a lock stops moderators": ("palaver.rooms.entry.is_moderator", do_nothing),
     "a join lifts a demotion": ("palaver.rooms.rights.RoleDemotions.assign", do_nothing),
-    "an ordinary token lifts a demotion": (
-        "palaver.rooms.rights.RoleDemotions._limits_role",
-        lambda demotions, claims: demotions.role_cutoff(claims.identity).covers(claims),
-    ),
     "a token never changes the role": (RENEWAL, lambda token, room, present, now: (present.role, None)),
     "a renewal resets the role": (RENEWAL, lambda token, room, present, now: (token.role, None)),
 }

@@ -352,7 +352,7 @@ export class Admin {
     return (await this.call("GET", `${pathOf(room)}/invitations`)).invitations;
   }
 
-  /** Revoke an invitation by its `id`. Guests who have already joined stay. */
+  /** Revoke an invitation by its `id`. Its guests stay, at most as participants. */
   async revoke(room: string, invitation: string): Promise<RevokeInvitationResult> {
     return this.call("DELETE", `${pathOf(room)}/invitations/${encodeURIComponent(invitation)}`);
   }

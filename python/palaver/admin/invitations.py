@@ -21,7 +21,7 @@ class InvitationsApi:
                       "Create an invitation link for guests of a room.",
                       self.create, Invitation, body=InvitationBody, status=201),
             Operation("DELETE", "/v1/rooms/{room}/invitations/{invitation}", "revokeInvitation",
-                      "Revoke an invitation. Guests who have already joined stay.", self.revoke, RevokeInvitationResult),
+                      "Revoke an invitation. Its guests stay, without its role.", self.revoke, RevokeInvitationResult),
         )  # fmt: skip
 
     def list_invitations(self, call: OperationCall) -> InvitationList:

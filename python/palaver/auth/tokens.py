@@ -871,7 +871,7 @@ class TokenExpiryManager:
     def send_changed_token(self, session: SignalingSession) -> None:
         """Send `youToken` with a token that has the participant's changed grants and the same expiry.
 
-        Send nothing if this node cannot sign: `youToken` without a token makes clients fetch a newer one, which ends added grants.
+        Send nothing if this node cannot sign: `youToken` without a token makes clients fetch one that ends added grants.
         """
         claims, room, participant = session.token_claims, session.room, session.participant
         assert claims is not None and room is not None and participant is not None, "the session is in a room"

@@ -277,7 +277,12 @@ class Invitations:
         """
         match = _IDENTITY.fullmatch(identity)
         invitation = self._find(match[1]) if match is not None else None
-        if match is None or invitation is None or invitation.record.room != room or not self._needs_approval(invitation):
+        if (
+            match is None
+            or invitation is None
+            or invitation.record.room != room
+            or not self._needs_approval(invitation)
+        ):
             return None
         if match[2] in invitation.guests:
             return None

@@ -592,7 +592,7 @@ def _origin_in(token: Claims, name: str) -> GrantOrigin:
 class RoleDemotions(Struct):
     """Demotions and changes of grants in one room, remembered so that a participant cannot undo them by joining again.
 
-    Sites issue a token for every page load, so a newer token is no decision by itself. A demotion or a withdrawal ends only with a
+    Sites issue a token for each page load, so a newer token alone is no decision. A demotion or a withdrawal ends only with a
     token that has an issue time after the change, and another role or another value of the withdrawn grant. An undated token ends
     neither, nor does a token that a node has merely renewed (refreshToken). Any newer token ends a grant that was added.
     """

@@ -107,7 +107,7 @@ class AsyncAdmin:
         return await self._get_all_pages(f"{room_path(room)}/invitations", "invitations", {})
 
     async def revoke(self, room: str | int | UUID, invitation: str) -> types.RevokeInvitationResult:
-        """Revoke the invitation with this `id`. Guests who have already joined stay."""
+        """Revoke the invitation with this `id`. Its guests stay, at most as participants."""
         path = f"{room_path(room)}/invitations/{to_segment(invitation)}"
         return cast("types.RevokeInvitationResult", await self.call("DELETE", path))
 

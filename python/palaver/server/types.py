@@ -775,7 +775,7 @@ class MuteResult(TypedDict):
 
 class RevokeInvitationResult(TypedDict):
     changed: bool
-    """False if the invitation had already expired or been revoked."""
+    """False if the invitation was already revoked, or had no effect left."""
 
 
 class RoomVersionResult(TypedDict):

@@ -436,7 +436,7 @@ class ModerationService:
         return len(covered)
 
     def _approve_other_guests(self, record: BanRecord) -> None:
-        """Let the guests who were in the room before a ban reload without knocking, if they share the banned guest's invitation."""
+        """Let those guests of a banned guest's invitation reload without knocking who were in the room before the ban."""
         id = invitation_of(record.identity) if record.kind == "ban" else None
         room = self.sessions.rooms.get(self.invitations.room_of(id)) if id else None
         if id and room is not None and record.bans_from(room.id):

@@ -141,8 +141,8 @@ async def test_demoted_moderator_cannot_administer_the_room_through_the_livekit_
             assert await post(node, "livekit.RoomService/GetParticipant", body, token) == (200, "")
             peer = node.node.plane.sessions.rooms["demo"].peer_of["mona"]
             await olga.call("setRole", peer=peer, role="participant")
-        answer = await post(node, "livekit.RoomService/GetParticipant", body, token)
-        assert answer == (401, "unauthenticated")
+        for held in token, node.token("mona", "demo", role="moderator"):
+            assert await post(node, "livekit.RoomService/GetParticipant", body, held) == (401, "unauthenticated")
 
 
 async def test_banned_moderator_cannot_administer_the_room_through_the_livekit_api(node: RunningNode) -> None:

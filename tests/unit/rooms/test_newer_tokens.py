@@ -1,4 +1,4 @@
-"""Only a new token with a date and a changed role or grant ends a demotion or a withdrawal. Other tokens only take rights away."""
+"""Only a new token with a date and a changed role or grant ends a demotion or a withdrawal. Others only take rights away."""
 
 from __future__ import annotations
 

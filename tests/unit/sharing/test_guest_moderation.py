@@ -76,7 +76,10 @@ def test_newcomers_knock_only_while_a_guest_is_banned_from_the_room_of_the_link(
 def test_revocation_ends_the_role_of_connected_guests_and_the_links_that_they_made(
     stage: Stage, owner: Client, has_expired: bool
 ) -> None:
-    leaked, unrelated = owner.call("createInvitation", role="moderator", ttlS=3 * 86_400), owner.call("createInvitation")
+    leaked, unrelated = (
+        owner.call("createInvitation", role="moderator", ttlS=3 * 86_400),
+        owner.call("createInvitation"),
+    )
     holder = guest(stage, leaked, "holder")
     spare = holder.call("createInvitation", role="moderator", ttlS=None)
     friend = guest(stage, spare, "friend")
@@ -124,7 +127,9 @@ def test_revocation_at_another_node_demotes_the_guest() -> None:
     cluster = EntryCluster("a", "b", "c")
     link = cluster.enter_at("a", "host", role="owner").call("createInvitation", role="moderator")
     holder = enter(cluster, "b", link, "holder")
-    cluster.nodes[cluster.others(cluster.owner())[0]].plane.administration.revoke_invitation("room", link["id"], OPERATOR)
+    cluster.nodes[cluster.others(cluster.owner())[0]].plane.administration.revoke_invitation(
+        "room", link["id"], OPERATOR
+    )
     cluster.advance(1.0)
     assert [event["role"] for event in holder.take("youRole")] == ["participant"]
 

@@ -509,7 +509,7 @@ export interface Join {
     resume?: Resume | null | undefined;
     producers?: CreateProducer[] | undefined;
     offer?: JoinOffer | null | undefined;
-    /** Kind of call, if this join creates the room. */
+    /** Kind of call, if this join creates the room and may choose. The reply has the actual kind. */
     call?: "node" | "p2p" | null | undefined;
     traits?: Record<string, string> | null | undefined;
     /** Whether the client takes data packets from LiveKit's data channels instead of messages. */
@@ -1245,7 +1245,7 @@ export interface RevokeInvitation {
     id: string;
 }
 export interface RevokeInvitationResult {
-    /** False if the invitation had already expired or been revoked. */
+    /** False if the invitation was already revoked, or had no effect left. */
     changed: boolean;
 }
 /** @deprecated Use `CloseRoomResult`. */

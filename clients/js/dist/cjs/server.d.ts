@@ -205,7 +205,7 @@ export declare class Admin {
     /** Create an invitation, whose `code` guests use in place of a token. */
     invite(room: string, options?: CreateInvitation): Promise<Invitation>;
     invitations(room: string): Promise<Invitation[]>;
-    /** Revoke an invitation by its `id`. Guests who have already joined stay. */
+    /** Revoke an invitation by its `id`. Its guests stay, at most as participants. */
     revoke(room: string, invitation: string): Promise<RevokeInvitationResult>;
     /** Create a room that persists across restarts until `close`, with options such as `{ maxPeers: 12, lock: { mode: "knock" } }`. */
     prepare(room: string, options?: Omit<PrepareRoom, "id">): Promise<PreparedRoomView>;

@@ -62,7 +62,7 @@ class RevokeInvitation(Params):
 
 
 class RevokeInvitationResult(Result, omit_defaults=False):
-    changed: Annotated[bool, Meta(description="False if the invitation had already expired or been revoked.")]
+    changed: Annotated[bool, Meta(description="False if the invitation was already revoked, or had no effect left.")]
 
 
 class Admit(Params):
