@@ -305,7 +305,7 @@ class Plane(RuleBasedStateMachine):
         except Refusal as refused:
             assert refused.reason not in ("internal", "invalid_params"), refused
             assert (room.log.seq, room.version) == before, f"{method} was refused and yet changed something"
-            self.stage.now += 1.5  # ten errors in ten seconds would close
+            self.stage.advance(1.5)  # ten errors in ten seconds would close
             return None
         return reply
 
