@@ -45,6 +45,11 @@ class SignalingFeature(Feature):
         """Functions that are called for a new participant whose join has set a field, by the name of the field."""
         return {}
 
+    @property
+    def needs_media(self) -> bool:
+        """Whether moderators may ask for something that a peer-to-peer call would make impossible."""
+        return False
+
     def check_join(self, claims: Claims, room: str) -> None:
         """Raise ProtocolError if the holder of a token must not join a room, which need not be open."""
 

@@ -32,6 +32,10 @@ class Recordings(SignalingFeature):
     def routes(self) -> Mapping[str, HandlerMethod]:
         return RecordingHandler(self.controller).routes
 
+    @property
+    def needs_media(self) -> bool:
+        return bool(self._sessions.settings.recording.folder)
+
     def check_join(self, claims: Claims, room: str) -> None:
         """Raise ProtocolError not_found for a node's recorder whose recording is not requested.
 

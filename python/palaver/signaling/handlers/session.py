@@ -298,9 +298,10 @@ class SessionHandler:
     def _allowed_call(self, claims: Claims, params: Join) -> CallKind | None:
         """Return the kind of call that a join asks for, or None if the choice is not the client's.
 
-        The node can neither record peer-to-peer media nor enforce mutes on them, and the choice lasts for the whole meeting.
+        Peer-to-peer media bypass the node with its mutes and features, and the choice lasts for the whole meeting.
         """
-        needs_moderator = claims.invitation or (params.call == "p2p" and self.settings.recording.folder)
+        hinders_feature = params.call == "p2p" and any(feature.needs_media for feature in self.features)
+        needs_moderator = claims.invitation or hinders_feature
         return None if needs_moderator and not is_moderator(self.sessions.role_at(params.room, claims)) else params.call
 
     def _admit(self, message: Message, request: JoinRequest, room: Room | None) -> Wait | None:
