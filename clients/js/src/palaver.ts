@@ -146,7 +146,7 @@ export class Palaver extends Emitter<ClientEvents> {
   /** Leave the room when the page closes. A page in the back/forward cache keeps its session, because the user may return. */
   readonly #onPageHide = (event: Event) => {
     if ("persisted" in event && event.persisted) return;
-    this.#sendLeave();
+    this.#sendLeave({ mayReturn: true }); // a page cannot tell its end from a reload
     this.#end(new ConnectionLost(1000, "the page was closed"));
   };
   #closeError: Error | null = null;
@@ -312,8 +312,8 @@ export class Palaver extends Emitter<ClientEvents> {
   }
 
   /** Send `leave` without waiting for the reply. Also needed during a join, because the node may have created the session already. */
-  #sendLeave(): void {
-    if (this.#joinParams && this.state !== "closed") this.#call("leave", {}, REQUEST_MS, true, () => {}).catch(() => {});
+  #sendLeave(params = {}): void {
+    if (this.#joinParams && this.state !== "closed") this.#call("leave", params, REQUEST_MS, true, () => {}).catch(() => {});
   }
 
   // ---- requests

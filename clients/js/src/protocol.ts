@@ -728,6 +728,7 @@ export interface LeaseTaken {
 
 export interface Leave {
   reason?: string | undefined;
+  mayReturn?: boolean | undefined;
 }
 
 /** @deprecated Use `MediaTransportView`. */

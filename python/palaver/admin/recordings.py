@@ -108,7 +108,11 @@ class RecordingsApi:
         return then(self._recordings.wait_until_stored(requested_id(room)), lambda _: result)
 
     def stop(self, call: OperationCall) -> ChangedFlagResult:
-        room = self._administration.find_room(call.path["room"])
+        name = call.path["room"]
+        if (interrupted := self._recordings.interrupted_id(name)) and call.query.id in ("", interrupted):
+            self._recordings.stop_interrupted(name)
+            return ChangedFlagResult(True)
+        room = self._administration.find_room(name)
         is_meant = call.query.id in ("", requested_id(room))
         return ChangedFlagResult(is_meant and self._recordings.stop(room, OPERATOR))
 

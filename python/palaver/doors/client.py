@@ -249,10 +249,10 @@ class InProcessClient(Outbox):
             table.wheel.set(self, table.clock() + self._ping_seconds)
         return joined
 
-    async def leave(self) -> None:
+    async def leave(self, *, may_return: bool = False) -> None:
         """Leave the room and disconnect. Has no effect on a closed connection."""
         if self.is_open:
-            await self.try_call("leave", Leave(), Empty)
+            await self.try_call("leave", Leave(may_return=may_return), Empty)
             self.disconnect(CloseCode.NORMAL)
 
     def disconnect(self, code: int = SOCKET_LOST) -> None:

@@ -295,8 +295,8 @@ class SqliteRoomSetupStore:
     """RoomSetupStore in the table "entries". Rows are numbered in order of writing, so that workers find new ones.
 
     Releases before 0.7 read every row, but replace and delete rows by the columns `kind` and `id`, which an active entry
-    fills. An ended entry has a serial number there, because each random key would rewrite a page of the index. So has a
-    held entry, which must not replace the version that is in force.
+    fills. An ended entry has a serial number there, because each random key would rewrite a page of the index. So have
+    the snapshots that release 0.8 stored at a stop.
     """
 
     def __init__(self, file: SqliteDatabase) -> None:
@@ -319,12 +319,12 @@ class SqliteRoomSetupStore:
     def record(self, entries: Sequence[VersionedEntry], last_row: int) -> None:
         now = time.time()
         with self._file.writing() as database:
-            stored = {(entry.key, entry.is_held): entry.stamp for _, entry in self._rows_after(database, last_row)}
-            missing = (entry for entry in entries if stored.get((entry.key, entry.is_held), ()) < entry.stamp)
+            stored = {entry.key: entry.stamp for _, entry in self._rows_after(database, last_row)}
+            missing = (entry for entry in entries if stored.get(entry.key, ()) < entry.stamp)
             (first,) = database.execute("SELECT coalesce(max(number), 0) + 1 FROM entries").fetchone()
             rows = []
             for serial, entry in enumerate(missing, first):
-                key = entry.key if entry.is_active(now) and not entry.is_held else ("", f"{serial:08x}")
+                key = entry.key if entry.is_active(now) else ("", f"{serial:08x}")
                 record = msgspec.msgpack.encode(entry)
                 rows.append((*key, record, zlib.crc32(record)))
             _execute_for(database, "INSERT OR REPLACE INTO entries (kind, id, record, checksum) VALUES {}", rows)

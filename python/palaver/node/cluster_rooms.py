@@ -281,11 +281,7 @@ class RoomRouterDriver:
     async def stop(self) -> None:
         if self.links is not None:
             if self.has_started:
-                stop, deadline = self.router.planned_stop, time.monotonic() + LAST_HANDOVER_SECONDS
-                stop.request_saves()
                 await hand_over_vote(self.router.majority)
-                while stop.awaited_saves and time.monotonic() < deadline:  # noqa: ASYNC110
-                    await asyncio.sleep(POLL_SECONDS)
                 self.router.majority.close()
             if self._worker_handoff is not None:
                 self._worker_handoff.stop()

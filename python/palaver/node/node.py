@@ -499,6 +499,8 @@ class SignalingNode:
         if self.rooms is not None:
             self._continued_rooms = self.rooms.replicated
             self.has_left_others |= self.rooms.has_other_nodes
+            # The successors may be stopping, too. One that continues a room replaces its records.
+            self.plane.rule_store.save(self._continued_rooms, is_closing=False)
             await self.rooms.stop()
 
     async def _flush_events(self) -> None:
@@ -510,12 +512,12 @@ class SignalingNode:
             log.error("saved rooms or records of other nodes could not be stored", extra={"count": unwritten})
 
     def _end_rooms(self) -> None:
-        """Save the rules of the rooms that no other node continues, and emit their closing events. No client may be connected."""
+        """Save the state of the rooms that no other node continues, and emit their closing events. No client may be connected."""
         sessions, continued = self.plane.sessions, self._continued_rooms
         names = [name for name in sessions.rooms | sessions.turns.operations if name not in continued]
         rooms = [room for name in names if (room := sessions.find_room(name)) is not None]
+        self.plane.rule_store.save(names, is_closing=True)
         for room in rooms:
-            self.plane.rule_store.save(room, is_closing=True)
             self.plane.prepared.open_rooms.release(room.id)
         if self.webhooks is not None:
             self.webhooks.is_shutting_down = True

@@ -336,6 +336,7 @@ class NodeComponents(NodeParts):
         recordings.on_mix_requested = mixes.begin
         recordings.wait_until_stored = mixes.wait_until_stored
         recordings.why_no_upload = why_no_upload
+        mixes.interrupted_id = recordings.interrupted_id
         self.finished_recordings = FinishedRecordings(mixes, plane.invitations.is_revoked)
         self.doors = ProtocolAdapters(
             settings.doors,

@@ -141,6 +141,8 @@ class MixManager:
     ) -> None:
         """`administer` executes an admin operation at a room's owner. `has_recorder(id)` says whether this node runs one."""
         self.cluster = RecordingCluster()
+        self.interrupted_id: Callable[[str], str] = lambda room: ""
+        """Function that returns the id of the recording that continues if a closed room reopens."""
         self._settings = settings
         self.sessions = sessions
         self.administer = administer
@@ -383,7 +385,8 @@ class MixManager:
         mix = recording.mix
         if recording.room is not None or mix.stopped:
             return recording.room is not None
-        return await is_requested_at_owner(self.administer, mix.room, mix.id)
+        # In this order, because a room ends the interruption when it opens.
+        return self.interrupted_id(mix.room) == mix.id or await is_requested_at_owner(self.administer, mix.room, mix.id)
 
     # --- this node's part ---
 

@@ -1,1 +1,1 @@
-"""Records that outlast a room: bans, invitations, saved rules and ends of sessions, and their replicated stores. Does no I/O."""
+"""Records that outlast a room: bans, invitations, rules, messages and ends of sessions, and their stores. Does no I/O."""

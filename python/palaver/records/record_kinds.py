@@ -14,8 +14,9 @@ from palaver.settings import LiveSettings
 SAVED_ROOM_KIND: Final = "saved room"
 OPEN_ROOM_KIND: Final = "open room"
 LOCK_KIND: Final = "lock"
+"""Kind of the records with all rules of a room."""
 MEETING_END_KIND: Final = "meeting end"
-STOP_KIND: Final = "planned stop"
+ROOM_CONTENT_KIND: Final = "room content"
 SESSION_ENDS_KIND: Final = "session ends"
 TURN_REVOCATION_KIND: Final = "turn revocation"
 LIFTED_BAN_KIND: Final = "lifted ban"
@@ -45,11 +46,11 @@ KINDS: Final = {
     "room": RecordKind(DAY, "an expired or deleted room may open again", is_prepared=True),
     "invitation": RecordKind(DAY, "guests may be unable to rejoin, or a revocation may be undone", is_prepared=True),
     "ingress": RecordKind(DAY, "a node that was offline may restore a deleted ingress", is_prepared=True),
-    LOCK_KIND: RecordKind(DAY, "a node that was offline may restore a lifted lock"),
+    LOCK_KIND: RecordKind(DAY, "a node that was offline may restore the rules of an earlier meeting"),
     SAVED_ROOM_KIND: RecordKind(HOUR, "a room may reopen with outdated rules"),
     OPEN_ROOM_KIND: RecordKind(HOUR, "a join may reopen a room that has ended"),
-    MEETING_END_KIND: RecordKind(HOUR, "a room may keep the promotions of an earlier meeting"),
-    STOP_KIND: RecordKind(HOUR, "a returning node may send the rules of all rooms to all members"),
+    MEETING_END_KIND: RecordKind(2 * HOUR, "a room may keep the promotions of an earlier meeting"),
+    ROOM_CONTENT_KIND: RecordKind(0.0, "a room may get the kept messages of an earlier meeting"),
     SESSION_ENDS_KIND: RecordKind(DAY, "a removed client may return by itself"),
     TURN_REVOCATION_KIND: RecordKind(
         0.0,  # a revocation ends when its credentials expire

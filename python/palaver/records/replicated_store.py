@@ -239,8 +239,6 @@ class VersionedEntry(Struct, frozen=True, omit_defaults=True):
     reach: float = math.inf
     """Latest expiry time among all versions of the entry. The entry is kept beyond this time, because a node that was
     offline could otherwise restore an older version that is still valid."""
-    is_held: bool = False
-    """Whether the entry is only for one machine's disk, and neither in force nor replicated until `release_held`."""
 
     @property
     def key(self) -> Key:
@@ -280,7 +278,6 @@ class RoomSetupStore(Protocol):
         """Write entries atomically and durably. Raise OSError on failure.
 
         The caller has read the rows up to `last_row`. Skip each entry that a later row has in the same or a newer version.
-        Held entries are compared only with each other.
         """
 
     def erase(self, rows: Sequence[int]) -> None:
@@ -328,9 +325,6 @@ class ReplicatedEntryStore(ReplicatedStore[VersionedEntry]):
         """Rows of replaced and purged entries, which the next sweep deletes."""
         self._outdated_at_sweep = 0
         """Number of outdated rows that the latest sweep has not deleted. They make no further sweep urgent."""
-        self._held: dict[Key, VersionedEntry] = {}
-        """Latest held version of each entry on disk."""
-        self._held_rows: list[int] = []
         for row, entry in disk.load() if disk is not None else ():
             self._read_row(row, entry)
 
@@ -433,31 +427,6 @@ class ReplicatedEntryStore(ReplicatedStore[VersionedEntry]):
             self.on_local_change(changed)
         self.sweep()  # nothing else does at a standalone node
 
-    # --- held entries ---
-
-    def _hold(self, entry: VersionedEntry) -> None:
-        """Queue the write of a held entry, unless another worker has written the same content."""
-        known = self._held.get(entry.key)
-        if known is None or (known.version, known.body) != (entry.version, entry.body):
-            self._unwritten[hash((entry.key, "held"))] = entry
-
-    def release_held(self) -> None:
-        """Apply and replicate the held entries that have neither expired nor been replaced. Their rows stay until they expire."""
-        entries = [replace(entry, is_held=False) for entry in self._held.values() if entry.is_active(self._wall())]
-        if released := self._merge(entries):
-            self.on_local_change(released)
-
-    def discard_held(self) -> Change[bool]:
-        """Delete all held entries, and return whether they are gone from the disk."""
-        rows, self._held_rows, self._held = self._held_rows, [], {}
-        try:
-            if rows and self._disk is not None:
-                yield partial(self._disk.erase, rows)
-        except OSError:
-            self._outdated_rows += rows
-            return False
-        return True
-
     # --- entries of other workers and nodes ---
 
     def catch_up(self) -> None:
@@ -469,10 +438,6 @@ class ReplicatedEntryStore(ReplicatedStore[VersionedEntry]):
     def _read_row(self, row: int, entry: VersionedEntry) -> bool:
         """Note that a version of an entry is on disk. If that version is newer than the known one, apply it and return True."""
         self._last_row = max(self._last_row, row)
-        if entry.is_held:
-            self._held[entry.key] = max(entry, self._held.get(entry.key, entry), key=lambda held: held.stamp)
-            self._held_rows.append(row)
-            return False
         if self._committing and self._is_committing(entry):
             self._committing_rows.append((row, entry))
             return False
@@ -495,13 +460,7 @@ class ReplicatedEntryStore(ReplicatedStore[VersionedEntry]):
         """Apply entries from other cluster nodes, in any order, even if the entries cannot be written to disk."""
         # Entries of this node's workers must be read first, because they may be among those received.
         self.catch_up()
-        replicated = []
-        for entry in entries:
-            if entry.is_held:
-                self._hold(entry)
-            else:
-                replicated.append(entry)
-        self._merge(filter(self._is_wanted, replicated), write_by)
+        self._merge(filter(self._is_wanted, entries), write_by)
         self.sweep()
 
     def _is_wanted(self, entry: VersionedEntry) -> bool:
@@ -609,9 +568,6 @@ class ReplicatedEntryStore(ReplicatedStore[VersionedEntry]):
             self._purge(kind, self._indexes[kind].find_outlived(self._swept_at))
             evicted = self._purge(kind, self._indexes[kind].find_excess(limit))
             self._report_evictions(kind, (summary.ended_at for summary in evicted), now)
-        if not any(entry.is_active(now) for entry in self._held.values()):
-            self._outdated_rows += self._held_rows
-            self._held_rows, self._held = [], {}
         self._outdated_at_sweep = len(self._outdated_rows)
         if self._outdated_rows and self._disk is not None:
             self._erase_in_background(partial(self._erase_outdated, self._disk))

@@ -1,16 +1,16 @@
-"""Rules of rooms as records at all nodes and on their disks, with which a room reopens after it has lost its state.
+"""Rules of rooms as records at all nodes and on their disks, with which an interrupted meeting continues.
 
-A room has one record. Its owner records the lock in the background and renews it, so that no failure opens a locked room. The
-other rules are *saved* into the record for some minutes when the room's node stops. Any other stopping node gets a *snapshot*,
-a version of the record for its disk alone. Joins cause no write: whoever enters a locked room can pass its lock again. A record
-that arrives late merges into the open room, like the decisions of another copy.
+A room with rules has one record. Its owner writes the record after each decision and renews it, so that nothing depends on how
+the room is lost: by a crash, a stop or a partition. A room that closes keeps its record for participants who have timed out or
+are reloading, and deletes the record if its meeting has ended on purpose. Joins cause no write: whoever enters a locked room can
+pass its lock again. A record that arrives late merges into the open room, like the decisions of another copy.
 """
 
 from __future__ import annotations
 
 import logging
 import math
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import partial
 from itertools import chain, islice
@@ -20,7 +20,8 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from palaver.records.record_kinds import LOCK_KIND, MEETING_END_KIND, SAVED_ROOM_KIND, STOP_KIND
+from palaver.records.content_store import ContentStore
+from palaver.records.record_kinds import LOCK_KIND, MEETING_END_KIND, SAVED_ROOM_KIND
 from palaver.records.replicated_store import ReplicatedEntryStore, VersionedEntry
 from palaver.records.write_queue import Change
 from palaver.rooms.decisions import Register, Table, is_decided, merge_tables
@@ -28,9 +29,9 @@ from palaver.rooms.entry import decide_entry
 from palaver.rooms.observer import EXTERNAL_ACTOR, LeaveReason
 from palaver.rooms.participant import Participant
 from palaver.rooms.reserved import REGISTRY
-from palaver.rooms.rights import is_node_recorder
+from palaver.rooms.rights import is_dependent, is_node_recorder
 from palaver.rooms.room import Room
-from palaver.rooms.rule_values import LOCK, SavedRules, StoredRules, Values
+from palaver.rooms.rule_values import LOCK, PLAN, PreparedRoomSettings, SavedRules, StoredRules, Values
 from palaver.rooms.rules.earlier_releases import add_saved_room
 from palaver.rooms.rules.kinds import KINDS
 from palaver.rooms.rules.room_rules import RoomRules
@@ -41,23 +42,22 @@ from palaver.rooms.timers import Timer
 log = logging.getLogger(__name__)
 
 OUTAGE_SECONDS: Final = 3600.0
-"""Minimum time for which a lock outlasts the loss of its room, or of the contact with its owner, in seconds."""
+"""Minimum time for which rules outlast the loss of their room, or of the contact with its owner, in seconds."""
 RENEW_SECONDS: Final = 600.0
-"""Approximate interval at which the owner of a locked room renews the record, in seconds."""
+"""Approximate interval at which the owner of a room renews its record, in seconds."""
 WRITE_SECONDS: Final = 0.5
-"""Minimum interval between two writes of an open room's record, in seconds. A lock must be recorded within a second."""
+"""Minimum interval between two writes of an open room's record, in seconds. A rule must be recorded within a second."""
 CHECK_SECONDS: Final = 60.0
 """Interval at which a record is checked for renewal, outdated members or the end of a partition, in seconds."""
-RESAVE_SECONDS: Final = 5.0
-"""Time within which an unchanged room is saved only once, in seconds. All workers of a stopping machine ask for that."""
 MAX_MEMBERS: Final = 10_000
 """Maximum number of identities in a record. Listed participants come first."""
 MAX_MEMBERS_WITHOUT_LOCK: Final = 100
 """Maximum number of identities that an unlocked room awaits. They have no lock to pass, and only keep the rules from ending."""
 REVISION_BITS: Final = 11
-"""Low bits of an entry's version, which count other writes. The rest is the time of the last decision about the lock, so that no
-renewal of an old lock replaces a later decision."""
+"""Low bits of an entry's version, which count other writes. The rest is the time of the last decision, so that no
+renewal of old rules replaces a later decision."""
 NO_RECORD: Final = StoredRules()
+NO_PLAN: Final = PreparedRoomSettings()
 
 
 class ClusterLosses(Protocol):
@@ -78,23 +78,29 @@ class ClusterLosses(Protocol):
 
 
 class _Schedule(Struct):
-    """Writes of one open room's record."""
+    """Writes of one open room's record, and the departures that decide whether the record outlasts the room."""
 
     may_have_copy: bool = False
     """Whether a lost node may continue the room, because the room or a participant has been cut off from that node."""
-    saved_until: float = 0.0
-    """Expiry time of the saved rules, in seconds since the Unix epoch."""
     followed_at: float = -math.inf
     """Time of the last takeover or merge, in monotonic seconds. Before it, a disconnected client may have found no owner."""
     written_at: float = -math.inf
     """Time of the last write, in monotonic seconds."""
     timer: Timer | None = None
+    reloading: str = ""
+    """Peer id of the latest participant who has announced a return."""
+    absent: dict[str, float] = {}
+    """Latest identities that have timed out or are reloading, each with the Unix time until which the rules wait."""
+    content_until: float = 0.0
+    """Unix time until which the kept messages wait for the person who has left last."""
+    has_timed_out: bool = False
+    """Whether the person who has left last has timed out, as everybody does in an outage."""
 
 
 class _Reopening(Struct):
     """Rights that a room has taken from saved rules, which a returning node may show to be outdated. Times are Unix times."""
 
-    saved_at: float
+    began_after: float
     opened_at: float
     identities: set[str]
 
@@ -109,27 +115,33 @@ class RuleStore:
     wall: Callable[[], float]
 
     def __post_init__(self) -> None:
+        sessions = self.sessions
+        self.content = ContentStore(self.store, sessions)
         self._schedules: dict[str, _Schedule] = {}
         self._reopenings: dict[str, _Reopening] = {}
-        if self.cluster is None:
-            self.store.release_held()
-        saved = {entry.id: self.find(entry.id).saved for entry in [*self.store.after(LOCK_KIND)]}
-        self._interrupted = {id: rules for id, rules in saved.items() if rules is not None and not rules.epoch}
-        """Saved rules of closed rooms as this node has found them at its start. No other disk may have them."""
-        if self._interrupted:
-            self.sessions.timers.call_at(self.sessions.now() + RETURN_SECONDS, self._interrupted.clear)
+        self._found_at_start = {entry.id: entry for entry in self.store.after(LOCK_KIND)} if self.cluster else {}
+        """Records from this node's disk that no other version has replaced yet. No other disk may have their decisions."""
+        if self._found_at_start:
+            sessions.timers.call_at(sessions.now() + OUTAGE_SECONDS, self._found_at_start.clear)
+        self._writing: VersionedEntry | None = None
+        """Entry that this node is putting in force, and need not read."""
         for kind in LOCK_KIND, SAVED_ROOM_KIND:
             self.store.subscribe(kind, self._on_entry)
         self.store.subscribe(MEETING_END_KIND, self._on_meeting_end)
-        self.sessions.rules.on_changed = self._on_rules_changed
-        self.sessions.leave_listeners.append(self._on_leave)
-        self.sessions.close_listeners.append(self._on_close)
+        sessions.rules.on_changed = self._on_rules_changed
+        sessions.on_opened, sessions.on_reload = self._on_opened, self._on_reload
+        sessions.on_meeting_ended = self._await_nobody
+        sessions.leave_listeners.append(self._on_leave)
+        sessions.close_listeners.append(self._on_close)
 
     # --- from records to rooms ---
 
     def find(self, id: str) -> StoredRules:
         """Return the parts of a room's record that have not expired, or NO_RECORD. A lifted lock leaves its history."""
-        record, entry, earlier = NO_RECORD, self.store.get(LOCK_KIND, id), self.store.get(SAVED_ROOM_KIND, id)
+        return self._read(id, self.store.get(LOCK_KIND, id), self.store.get(SAVED_ROOM_KIND, id))
+
+    def _read(self, id: str, entry: VersionedEntry | None, earlier: VersionedEntry | None = None) -> StoredRules:
+        record = NO_RECORD
         try:
             if entry is not None and entry.body and (entry.gone or entry.is_active(self.wall())):
                 record = msgspec.msgpack.decode(entry.body, type=StoredRules)
@@ -141,51 +153,21 @@ class RuleStore:
             return replace(record, saved=None, members=record.members if record.lock else frozenset())
         return record
 
+    def is_interrupted(self, id: str) -> bool:
+        """Return whether a closed room would reopen with the state of its last meeting."""
+        return self.find(id).is_in_force or self.content.has(id)
+
     def load(self, id: str, record: StoredRules, *, has_prepared_lock: bool) -> RoomRules:
         """Return the rules of a record, for a room that is not open."""
         rules = self.sessions.rules.create(self.sessions.now())
         rules.load(_table_of(record, has_prepared_lock))
-        rules.restore_standings(Standings() if record.saved is None else record.saved.standings, {})
+        rules.restore_standings(self._standings_of(record), {})
         rules.await_returns(sorted(record.members), self._return_deadline(id, record))
         return rules
 
-    def reopened(self, room: Room, record: StoredRules) -> None:
-        """Follow a room that has opened with the rules of a record."""
-        if record.saved is not None and room.id not in self._reopenings:
-            identities = {*record.members, *room.standings.by_identity} - room.standings.removed
-            self._reopenings[room.id] = _Reopening(record.saved.until - RETURN_SECONDS, self.wall(), identities)
-            self.sessions.timers.call_at(
-                self.sessions.now() + RETURN_SECONDS, partial(self._reopenings.__delitem__, room.id)
-            )
-        self.follow(room)
-
-    def follow(self, room: Room) -> None:
-        """Bring the record and a room that has opened, was taken over or has merged up to date with each other."""
-        room.rules.end_returns(partial(_is_awaited, room))
-        before = self._stop(room.id) or _Schedule()
-        record = self.find(room.id)
-        if record is not NO_RECORD or _lock_decisions(room.rules) or self._snapshot_expiry(room):
-            is_split = self._has_lost_node(counts_closed_links=before.may_have_copy or bool(room.returning))
-            self._schedules[room.id] = _Schedule(may_have_copy=is_split, followed_at=self.sessions.now())
-            self._merge(room, record)
-            self._outdate_snapshots(room)  # the former owner may not have recorded its last decisions
-            self._write(room)
-
-    def _merge(self, room: Room, record: StoredRules) -> None:
-        rules, saved = room.rules, record.saved
-        if saved is not None:
-            schedule = self._schedule_of(room)
-            schedule.saved_until = max(schedule.saved_until, saved.until)
-            if saved.epoch == room.log.epoch:  # an earlier state of this very room
-                record = replace(record, saved=None)
-        table = _table_of(record, has_prepared_lock=room.lock is not None and not _lock_decisions(room.rules))
-        if not _covers(rules.table, table):
-            if record.saved is not None:
-                self.sessions.rules.merge_standings(room, record.saved.standings, table)
-            absent = sorted(identity for identity in record.members if _is_awaited(room, identity))
-            rules.await_returns(absent, self._return_deadline(room.id, record))
-            self._schedule_of(room).may_have_copy |= self._has_lost_node()
-            self.sessions.rules.merge(room, table)
+    def _standings_of(self, record: StoredRules) -> Standings:
+        """Return the standings of a record, which wait for their identities for RETURN_SECONDS from now on."""
+        return Standings() if record.saved is None else record.saved.standings.limited_to(self.wall() + RETURN_SECONDS)
 
     def _return_deadline(self, id: str, record: StoredRules) -> float:
         entry, until = self.store.get(LOCK_KIND, id), record.saved.until if record.saved else 0.0
@@ -193,21 +175,89 @@ class RuleStore:
             until = max(until, entry.end)
         return min(until, self.wall() + RETURN_SECONDS)
 
+    def reopened(self, room: Room, record: StoredRules) -> None:
+        """Follow a room that has opened with the rules of a record."""
+        if record.saved is not None and room.id not in self._reopenings:
+            identities = {*record.members, *room.standings.by_identity} - room.standings.removed
+            self._reopenings[room.id] = _Reopening(record.saved.began_after, self.wall(), identities)
+            self.sessions.timers.call_at(
+                self.sessions.now() + RETURN_SECONDS, partial(self._reopenings.__delitem__, room.id)
+            )
+        self._stop(room.id)  # of a room of this name that has moved away
+        self._follow_record(room)
+
+    def _on_opened(self, room: Room) -> None:
+        self.content.restore(room)
+        if room.rules.table and room.id not in self._schedules and _has_rules(room):
+            self._write(room)
+
+    def follow(self, room: Room) -> None:
+        """Bring the records and a room that was taken over or has merged up to date with each other."""
+        self._follow_record(room)
+        self.content.restore(room)
+
+    def _follow_record(self, room: Room) -> None:
+        room.rules.end_returns(partial(_is_awaited, room))
+        record = self.find(room.id)
+        if record is not NO_RECORD or _has_rules(room):
+            schedule = self._schedule_of(room)
+            counts_closed_links = schedule.may_have_copy or bool(room.returning)
+            schedule.may_have_copy = self._has_lost_node(counts_closed_links=counts_closed_links)
+            schedule.followed_at = self.sessions.now()
+            self._merge(room, record)
+            self._write(room)
+
+    def _merge(self, room: Room, record: StoredRules) -> None:
+        rules = room.rules
+        table = _table_of(record, has_prepared_lock=room.lock is not None and not _lock_decisions(rules))
+        if not _covers(rules.table, table):
+            if record.saved is not None:
+                self.sessions.rules.merge_standings(room, self._standings_of(record), table)
+            absent = sorted(identity for identity in record.members if _is_awaited(room, identity))
+            rules.await_returns(absent, self._return_deadline(room.id, record))
+            self._schedule_of(room).may_have_copy |= self._has_lost_node()
+            self.sessions.rules.merge(room, table)
+
     def _on_entry(self, entry: VersionedEntry) -> None:
-        if entry.kind == LOCK_KIND and (saved := self._interrupted.pop(entry.id, None)) is not None:
-            self._keep_interrupted(entry, saved)
-        saved = self.find(entry.id).saved if entry.id in self._reopenings else None
-        if (room := self.sessions.rooms.get(entry.id)) is not None:
-            self._merge(room, self.find(room.id))
-            if _lock_decisions(room.rules) and not self._has_lock_of(room):
-                self._write_soon(room)
-        if saved is not None:
-            self._withdraw_outdated(entry.id, saved.standings.removed)
+        id = entry.id
+        found = self._found_at_start.pop(id, None) if entry.kind == LOCK_KIND else None
+        if self._writing is not None and self._writing.id == id:
+            return
+        if found is not None:
+            self._add_own_decisions(id, self._read(id, found))
+        if id not in self.sessions.rooms and id not in self._reopenings:
+            return
+        record = self.find(id)
+        if (room := self.sessions.rooms.get(id)) is not None:
+            self._merge(room, record)
+            if id in self.sessions.rooms and (record.is_in_force or _has_rules(room)):
+                self._check_record(room, record)
+        if record.saved is not None and id in self._reopenings:
+            self._withdraw_outdated(id, record.saved.standings.removed)
+
+    def _check_record(self, room: Room, record: StoredRules) -> None:
+        """Replace another node's record if it lacks decisions. Other differences wait, or two owners would write in turn."""
+        self._schedule_of(room)
+        if record.saved is None or not _covers(_table_of(record, False), _recorded_table(room.rules)):
+            self._write_soon(room)
+
+    def _add_own_decisions(self, id: str, own: StoredRules) -> None:
+        """Add this disk's decisions to a newer record of their meeting, from a node that has started earlier."""
+        record = self.find(id)
+        ours, theirs = own.saved, record.saved
+        if ours is None or theirs is None or theirs.began_after > ours.began_after:
+            return
+        table = _table_of(record, False)
+        if not _covers(table, _table_of(own, False)) or not ours.standings.removed <= theirs.standings.removed:
+            rules = self.load(id, own, has_prepared_lock=False)
+            rules.merge_standings(self._standings_of(record), table)
+            rules.apply(rules.compare(table))
+            self._rewrite(id, replace(record, saved=replace(theirs, previous_end=ours.began_after)), rules)
 
     def _on_meeting_end(self, entry: VersionedEntry) -> None:
         """End the rights from a meeting that had ended before its room reopened. The participants may rely on its lock."""
         reopening = self._reopenings.get(entry.id)
-        if reopening is not None and reopening.saved_at <= entry.end < reopening.opened_at:
+        if reopening is not None and reopening.began_after < entry.end < reopening.opened_at:
             self._withdraw_outdated(entry.id, reopening.identities)
 
     def _withdraw_outdated(self, id: str, identities: set[str]) -> None:
@@ -228,35 +278,30 @@ class RuleStore:
                 room.set_role(present, decide_entry(claims, room.rules, None, now).role, EXTERNAL_ACTOR, lists=False)
         self._set_timer(room, self.sessions.now())  # an immediate write would replace a record that is about to merge
 
-    def _keep_interrupted(self, entry: VersionedEntry, saved: SavedRules) -> None:
-        """Add this disk's saved rules to a newer record, from a node that has started earlier and has reopened the room."""
-        record = self.find(entry.id)
-        newer = record.saved or replace(saved, table={}, standings=Standings())
-        is_known = _covers(newer.table, saved.table) and saved.standings.removed <= newer.standings.removed
-        if record is not NO_RECORD and not is_known:
-            rules = self.load(entry.id, replace(record, saved=saved), has_prepared_lock=False)
-            rules.merge_standings(newer.standings, newer.table)
-            merged = replace(saved, table=merge_tables(newer.table, saved.table), standings=rules.standings)
-            self._put(entry.id, replace(record, saved=merged), max(entry.end, saved.until))
-
     # --- from rooms to records ---
 
-    def save(self, room: Room, *, is_closing: bool = False) -> None:
-        """Record all rules and the participants of a room, because a node stops. `is_closing`: the room closes with this node."""
-        if _has_rules(room):
-            schedule, until = self._schedule_of(room), self._limit_to_meeting(room, self.wall() + RETURN_SECONDS)
-            if is_closing or until > schedule.saved_until + RESAVE_SECONDS:
-                schedule.saved_until = until
-        if room.id in self._schedules:
-            self._write(room, is_closing=is_closing)
-        if is_closing:
-            self._stop(room.id)
+    def save(self, ids: Iterable[str], *, is_closing: bool) -> None:
+        """Record the participants and the content of rooms, because their node stops. `is_closing`: the rooms close with it."""
+        self.content.is_stopping = True
+        with self.store.batch():
+            for room in filter(None, map(self.sessions.find_room, ids)):
+                schedule = self._schedule_of(room)
+                if any(_may_return(room, participant) for participant in room.participants.values()):
+                    self.content.save(room, self._deadline(RETURN_SECONDS), with_parts=True)
+                elif room.participants or room.returning or schedule.absent:
+                    self.content.save(room, schedule.content_until, with_parts=True)
+                if not is_closing:
+                    self._write(room)
+                    continue
+                self._stop(room.id)
+                if self._needs_record(room):
+                    self._write_closed(room, schedule, self._expiry_at_stop(room, schedule))
 
-    def _limit_to_meeting(self, room: Room, until: float) -> float:
-        """Return the expiry time of saved rules, which is before `until` if the room is empty and closes earlier."""
-        if (timer := room.timers.get("empty")) is not None and not room.participants:
-            return min(until, max([self.wall() + timer.when - self.sessions.now(), *room.returning.values()]))
-        return until
+    def _expiry_at_stop(self, room: Room, schedule: _Schedule) -> float:
+        """Return the Unix time until which a room that closes with its node keeps its rules. An empty room would have closed."""
+        if (timer := room.timers.get("empty")) is None or room.participants:
+            return self._deadline(OUTAGE_SECONDS + RENEW_SECONDS)
+        return max(self.wall() + timer.when - self.sessions.now(), self._awaited_until(room, schedule))
 
     def update_members(self, room: Room) -> None:
         """Rewrite the record of a room, if it has one, because an identity may no longer return."""
@@ -264,16 +309,14 @@ class RuleStore:
             self._write_soon(room)
 
     def decide_for_closed(self, id: str, values: Values, author: str) -> None:
-        """Make decisions in the saved rules of a closed room, if it has any."""
-        if values and (record := self.find(id)).saved is not None:
+        """Make decisions in the record of a closed room, if it has one."""
+        if values and (record := self.find(id)).is_in_force:
             rules = self.load(id, record, has_prepared_lock=False)
             rules.apply(rules.propose(values, author))
             self._rewrite(id, record, rules)
 
     def withdraw_from_closed(self, identity: str, scope: str, author: str) -> None:
         """End the promotion and the admissions of an identity in the records of closed rooms. An empty `scope` is all rooms."""
-        if not self.store.has_others():  # a starting node may still hold the rules
-            self.store.release_held()
         encoded = msgspec.msgpack.encode(identity)
         for id in [scope] if scope else [entry.id for entry in self.store.after(LOCK_KIND) if encoded in entry.body]:
             if id not in self.sessions.rooms and not id.startswith(REGISTRY):
@@ -282,7 +325,7 @@ class RuleStore:
     def _withdraw_from_record(self, id: str, identities: set[str], author: str) -> None:
         record = self.find(id)
         may_be_open = self.store.has_others() and (record.saved is None or record.saved.epoch)
-        if may_be_open or not (record.lock or record.saved):
+        if may_be_open or not record.is_in_force:
             return
         rules = self.load(id, record, has_prepared_lock=False)
         for identity in sorted(identities & {*record.members, *rules.standings.by_identity}):
@@ -292,73 +335,75 @@ class RuleStore:
         self._rewrite(id, replace(record, members=record.members - identities), rules)
 
     def _rewrite(self, id: str, record: StoredRules, rules: RoomRules) -> None:
-        """Replace the rules in the record of a closed room, which keeps its expiry time."""
-        entry, decisions = self.store.get(LOCK_KIND, id), _lock_decisions(rules)
-        saved = record.saved and replace(record.saved, table=_saved_table(rules), standings=rules.standings)
-        until = max(saved.until if saved else 0.0, entry.end if entry else 0.0)
+        """Replace the rules in a record, which keeps its expiry time."""
+        entry, decisions, saved = self.store.get(LOCK_KIND, id), _lock_decisions(rules), record.saved
+        if saved is not None:
+            standings = rules.standings.prolonged_to(saved.until, self.wall())
+            saved = replace(saved, table=_saved_table(rules), standings=standings)
+        until = entry.end if entry is not None and entry.is_active(self.wall()) else saved.until if saved else 0.0
         self._put(id, StoredRules(rules.lock if decisions else None, decisions, record.members, saved), until)
 
-    def drop(self, id: str, *, only_lock: bool = False) -> Change[None]:
-        """Delete the record of a closed room, or only its lock. Raise ProtocolError unavailable."""
-        record = self.find(id)
+    def drop(self, id: str) -> Change[None]:
+        """End the meeting of a closed room. Raise ProtocolError unavailable."""
+        was_in_force = self.find(id).is_in_force
         for kind in SAVED_ROOM_KIND, LOCK_KIND:
             yield from self.store.drop(kind, id)
-        if only_lock and record.saved is not None:
-            record.saved.table.pop(LOCK, None)
-            self._put(id, replace(record, lock=None, decisions=()), record.saved.until)
-        elif record.saved is not None:
+        yield from self.content.drop(id)
+        if was_in_force:
             self._record_meeting_end(id)
 
-    def _write(self, room: Room, *, is_closing: bool = False) -> None:
-        """Write the room's record unless it is up to date, and schedule the next check."""
+    def _write(self, room: Room) -> None:
+        """Write an open room's record unless it is up to date, and schedule the next check."""
         schedule = self._set_timer(room, self.sessions.now() + CHECK_SECONDS)
-        record = self._record_of(room, schedule.saved_until, 0 if is_closing else room.log.epoch)
         self.store.sweep()  # repeats failed writes, which nothing else does at a standalone node
-        if record.saved is None and (not record.decisions or (record.lock is None and self._has_lock_of(room))):
+        if not self._needs_record(room):
             return
-        if record != self.find(room.id) or (record.decisions and not self._has_lock_of(room)):
-            if not is_closing and self._outdate_snapshots(room):
-                record = self._record_of(room, schedule.saved_until, room.log.epoch)
-            schedule.written_at = self.sessions.now()
-            until = self._deadline(OUTAGE_SECONDS + RENEW_SECONDS) if record.decisions else schedule.saved_until
-            self._put(room.id, record, until)
+        stored, entry = self.find(room.id), self.store.get(LOCK_KIND, room.id)
+        is_lasting = entry is not None and entry.end > self._deadline(OUTAGE_SECONDS + CHECK_SECONDS)
+        if is_lasting and stored.saved and stored == self._record_of(room, stored, stored.saved.until, room.log.epoch):
+            return
+        schedule.written_at, until = self.sessions.now(), self._deadline(OUTAGE_SECONDS + RENEW_SECONDS)
+        self._put(room.id, self._record_of(room, stored, until, room.log.epoch), until)
 
-    def _record_of(self, room: Room, saved_until: float, epoch: int) -> StoredRules:
-        decisions, saved = _lock_decisions(room.rules), None
-        if saved_until > self.wall():
-            standings, saved_at = Standings({**room.standings.by_identity}), saved_until - RETURN_SECONDS
-            for participant in filter(None, map(room.find_participant, room.standings.by_identity)):
-                standings.record_leave(participant, room.role_revocations, saved_at, needs_pass=False)
-            saved = SavedRules(_saved_table(room.rules), standings, room.call, saved_until, epoch)
-        members = frozenset(_members(room, self.wall()) if room.lock or saved else ())
-        return StoredRules(room.lock if decisions else None, decisions, members, saved)
+    def _needs_record(self, room: Room) -> bool:
+        """Return whether a room has rules, or a record whose rules it has lifted."""
+        return _has_rules(room) or self.find(room.id).is_in_force
+
+    def _record_of(self, room: Room, stored: StoredRules, until: float, epoch: int) -> StoredRules:
+        """Return the record that follows `stored`. The record of an unchanged room only depends on the other arguments."""
+        now, decisions = self.wall(), _lock_decisions(room.rules)
+        standings = Standings({**room.standings.by_identity})
+        for participant in filter(None, map(room.find_participant, room.standings.by_identity)):
+            standings.record_leave(participant, room.role_revocations, now, needs_pass=False)
+        if stored.saved is not None:
+            previous_end = stored.saved.began_after
+        else:
+            previous_end = end.end if (end := self.store.get(MEETING_END_KIND, room.id)) else 0.0
+        standings = standings.prolonged_to(until, now)
+        saved = SavedRules(_saved_table(room.rules), standings, room.call, until, epoch, previous_end)
+        return StoredRules(room.lock if decisions else None, decisions, frozenset(_members(room, now)), saved)
 
     def _put(self, id: str, record: StoredRules, until: float) -> None:
-        version = record.decisions[-1].stamp.at << REVISION_BITS if record.decisions else round(self.wall() * 1000)
-        version = max(version, self._snapshot_version(id) + 1)
+        decided_at = max((register[-1].stamp.at for register in _table_of(record, False).values()), default=0)
         body = b"" if record is NO_RECORD else msgspec.msgpack.encode(record)
-        entries = [VersionedEntry(LOCK_KIND, id, version, until, not (record.lock or record.saved), body)]
+        version = decided_at << REVISION_BITS or round(self.wall() * 1000)
+        self._writing = VersionedEntry(LOCK_KIND, id, version, until, not record.is_in_force, body)
+        entries = [self._writing]
         if (earlier := self.store.get(SAVED_ROOM_KIND, id)) is not None and earlier.is_active(self.wall()):
             entries.append(replace(earlier, gone=True, body=b""))
-        self._interrupted.pop(id, None)
-        self.store.write_behind(entries)
-
-    def _has_lock_of(self, room: Room) -> bool:
-        """Return whether the record has the room's lock or its lifting, and needs no renewal yet."""
-        if (entry := self.store.get(LOCK_KIND, room.id)) is None:
-            return room.lock is None
-        is_lasting = entry.gone or entry.end > self._deadline(OUTAGE_SECONDS + CHECK_SECONDS)
-        return is_lasting and self.find(room.id).decisions == _lock_decisions(room.rules)
+        try:
+            self.store.write_behind(entries)
+        finally:
+            self._writing = None
 
     def _deadline(self, seconds: float) -> float:
         """Return the time after `seconds` by the clock that is furthest ahead, so that a record expires early at no node."""
         return self.wall() + seconds + (0.0 if self.cluster is None else self.cluster.clock_lag)
 
     def _schedule_of(self, room: Room) -> _Schedule:
-        return self._schedules.setdefault(room.id, _Schedule())
+        return self._schedules.get(room.id) or self._set_timer(room, self.sessions.now() + CHECK_SECONDS)
 
     def _write_soon(self, room: Room) -> None:
-        self._outdate_snapshots(room)
         due = self._schedule_of(room).written_at + WRITE_SECONDS
         if due <= self.sessions.now():
             self._write(room)
@@ -382,97 +427,105 @@ class RuleStore:
             self._write(room)
 
     def _on_rules_changed(self, room: Room, values: Values) -> None:
-        """Record a lock, and any right of a saved room, so that a crash brings back no withdrawn right."""
-        schedule = self._schedules.get(room.id)
-        is_saved = schedule is not None and max(schedule.saved_until, self._snapshot_expiry(room)) > self.wall()
-        if LOCK in values or (is_saved and any(KINDS[kind].is_right for kind, _, _ in values)):
+        if any(KINDS[kind].is_saved for kind, _, _ in values) and not room.id.startswith(REGISTRY):
             self._write_soon(room)
 
+    # --- departures ---
+
+    def _on_reload(self, room: Room, participant: Participant) -> None:
+        if _has_state(room):
+            self._schedule_of(room).reloading = participant.peer
+
     def _on_leave(self, room: Room, participant: Participant, reason: LeaveReason) -> None:
-        session, sessions, schedule = participant.session, self.sessions, self._schedules.get(room.id)
-        had_no_owner = schedule is not None and session.lost_at < schedule.followed_at
-        had_no_node = reason == "timeout" and (had_no_owner or sessions.capacity.is_ending(room.id))
-        if had_no_node and _may_return(room, participant) and len(room.returning) < _member_limit(room):
-            room.rules.await_returns([participant.identity], self.wall() + RETURN_SECONDS)
-        if schedule is None:
+        if room.id not in self._schedules and not (reason == "timeout" and _has_state(room)):
             return
-        if reason == "kicked" or session.moves_by:
+        schedule, session = self._schedule_of(room), participant.session
+        if _may_return(room, participant) and not is_dependent(participant.grants, participant.attributes):
+            self._note_absence(room, schedule, participant, has_timed_out=reason == "timeout")
+        if reason == "timeout":
+            self._on_timeout(room, schedule, participant)
+        elif reason == "kicked" or session.moves_by:
             if (reopening := self._reopenings.get(room.id)) is not None:
                 reopening.identities.discard(participant.identity)
             self._write_soon(room)
-        elif reason == "timeout" and self.cluster is not None and self._has_lost_node():
-            failed_at = session.lost_at - (sessions.failure_noticed_by() - sessions.now()) - 1.0  # at the earliest
+
+    def _note_absence(self, room: Room, schedule: _Schedule, person: Participant, *, has_timed_out: bool) -> None:
+        seconds = RETURN_SECONDS if has_timed_out else 0.0
+        if person.peer == schedule.reloading:
+            delay = None if room.plan is None else room.plan.closing_delay
+            seconds = self.sessions.settings.rooms.departure_seconds if delay is None else delay
+        schedule.has_timed_out, schedule.content_until = has_timed_out, self.wall() + seconds
+        schedule.absent.pop(person.identity, None)
+        if seconds:
+            schedule.absent[person.identity] = schedule.content_until
+        if len(schedule.absent) > MAX_MEMBERS_WITHOUT_LOCK:
+            del schedule.absent[next(iter(schedule.absent))]
+
+    def _on_timeout(self, room: Room, schedule: _Schedule, participant: Participant) -> None:
+        sessions, identity, lost_at = self.sessions, participant.identity, participant.session.lost_at
+        had_no_node = lost_at < schedule.followed_at or sessions.capacity.is_ending(room.id)
+        # An outage can cut off more participants than a room has standings.
+        needs_pass = had_no_node or room.standings.admits(identity, self.wall())
+        if needs_pass and _may_return(room, participant) and len(room.returning) < _member_limit(room):
+            room.rules.await_returns([identity], self.wall() + RETURN_SECONDS)
+        if self.cluster is not None and self._has_lost_node():
+            failed_at = lost_at - (sessions.failure_noticed_by() - sessions.now()) - 1.0  # at the earliest
             schedule.may_have_copy |= self.cluster.may_have_cut_off_clients(failed_at)
 
-    # --- snapshots for stopping nodes ---
-
-    def record_stop(self, node: str, body: bytes) -> None:
-        """Tell all present and future owners that a node has snapshots of the rooms that are open now."""
-        self.store.write_behind([VersionedEntry(STOP_KIND, node, 0, self._deadline(RETURN_SECONDS), body=body)])
-
-    def take_snapshots(self, rooms: Iterable[Room], node: str) -> Iterator[VersionedEntry]:
-        """Yield held entries with the rules of rooms for a stopping node. Save a room that its recorded stop does not cover."""
-        ends = {stop.id: stop.end for stop in self.store.after(STOP_KIND)}
-        # The workers of a machine get equal snapshots, so that a worker can skip those that another has written.
-        expiry = min(end for end in ends.values() if end > ends[node] - RESAVE_SECONDS) if node in ends else 0.0
-        for room in filter(_has_rules, rooms):
-            if not _was_open_at_stop(room, expiry):
-                self.save(room)
-                continue
-            if room.id not in self._schedules or (_lock_decisions(room.rules) and not self._has_lock_of(room)):
-                self._write(room)
-            record = self._record_of(room, self._limit_to_meeting(room, expiry), room.log.epoch)
-            until = self._deadline(OUTAGE_SECONDS + RENEW_SECONDS if record.decisions else RETURN_SECONDS)
-            known, body = self.store.get(LOCK_KIND, room.id), msgspec.msgpack.encode(record)
-            version, reach = self._snapshot_version(room.id), max(until, known.reach if known else 0.0)
-            yield VersionedEntry(LOCK_KIND, room.id, version, until, body=body, reach=reach, is_held=True)
-
-    def _snapshot_version(self, id: str) -> int:
-        """Return the version between a room's record and its next one. Among equal versions, the later expiry wins."""
-        entry = self.store.get(LOCK_KIND, id)
-        return 1 if entry is None else entry.version + 1
-
-    def _snapshot_expiry(self, room: Room) -> float:
-        """Return the Unix time until which a stopped node may have a snapshot of a room, or 0.0."""
-        expiry = max((stop.end for stop in self.store.after(STOP_KIND)), default=0.0)
-        return expiry if _was_open_at_stop(room, expiry) and _has_rules(room) else 0.0
-
-    def _outdate_snapshots(self, room: Room) -> bool:
-        """Include all rules in the room's next record if that record may replace a snapshot. Return whether it may."""
-        if expiry := self._snapshot_expiry(room):
-            schedule = self._schedule_of(room)
-            schedule.saved_until = max(schedule.saved_until, self._limit_to_meeting(room, expiry))
-        return bool(expiry)
+    def _await_nobody(self, room: Room) -> None:
+        room.rules.end_returns()
+        if (schedule := self._schedules.get(room.id)) is not None:
+            schedule.absent, schedule.content_until, schedule.has_timed_out = {}, 0.0, False
 
     # --- the end of a record ---
 
     def _on_close(self, room: Room) -> None:
         """End the record of a room, unless the room may live on elsewhere, or participants may still return."""
-        if room.id not in self._schedules and not (room.returning and _has_rules(room)):
+        if (schedule := self._stop(room.id)) is None:
             return
-        schedule, stored = self._stop(room.id) or _Schedule(), self.find(room.id)
-        if stored.saved is None and (expiry := self._snapshot_expiry(room)):
-            stored = replace(stored, saved=SavedRules({}, Standings(), room.call, expiry))
-        until = max(room.returning.values(), default=0.0) if _has_rules(room) else 0.0
-        record, after_outage = self._record_of(room, until, 0), self._deadline(OUTAGE_SECONDS + RENEW_SECONDS)
-        if stored.saved is not None and record.saved is None:
-            self._record_meeting_end(room.id)
-        is_interrupted = bool(room.returning) and self.sessions.capacity.is_ending(room.id)
-        if record.lock is not None and (is_interrupted or (schedule.may_have_copy and self._has_lost_node())):
-            members = record.members.union(filter(partial(_is_awaited, room), stored.members))
-            self._put(room.id, replace(record, members=members), after_outage)
-            if not is_interrupted and (entry := self.store.get(LOCK_KIND, room.id)) is not None:
+        self.content.save(room, schedule.content_until, with_parts=False)
+        may_be_open = schedule.may_have_copy and self._has_lost_node()
+        until = self._awaited_until(room, schedule)
+        if not self._needs_record(room):
+            return
+        if not may_be_open and until <= self.wall():
+            self._end_meeting(room)
+        elif may_be_open and not schedule.has_timed_out:
+            self._write_closed(room, schedule, self._deadline(OUTAGE_SECONDS + RENEW_SECONDS))
+            if (entry := self.store.get(LOCK_KIND, room.id)) is not None:
                 self._expire_after_partition(entry)
-        elif record.saved is not None:
-            self._put(room.id, replace(record, members=frozenset(room.returning)), until)
-        elif record.decisions and record.lock is None:  # a node with an old record needs the history of the unlock
-            if stored not in (record, NO_RECORD):
-                self._put(room.id, record, after_outage)
-        elif stored.lock or stored.saved:
+        else:
+            self._write_closed(room, schedule, until)
+
+    def _awaited_until(self, room: Room, schedule: _Schedule) -> float:
+        """Return the Unix time until which the rules of an empty room wait for its participants."""
+        if schedule.has_timed_out or (room.returning and self.sessions.capacity.is_ending(room.id)):
+            return self._deadline(OUTAGE_SECONDS + RENEW_SECONDS)
+        return max([0.0, *room.returning.values(), *schedule.absent.values()])
+
+    def _write_closed(self, room: Room, schedule: _Schedule, until: float) -> None:
+        stored, now = self.find(room.id), self.wall()
+        record = self._record_of(room, stored, until, 0)
+        others: Iterable[str] = ()
+        if schedule.may_have_copy:
+            others = stored.members
+        elif schedule.has_timed_out and room.lock is None:  # a locked room has given the absent a right to return
+            others = (identity for identity, until in schedule.absent.items() if now < until)
+        members = record.members.union(filter(partial(_is_awaited, room), others))
+        self._put(room.id, replace(record, members=members), until)
+
+    def _end_meeting(self, room: Room) -> None:
+        if not self.find(room.id).is_in_force:
+            return
+        self._record_meeting_end(room.id)
+        if room.lock is None and (decisions := _lock_decisions(room.rules)):
+            # A node with an old record needs the history of the unlock.
+            self._put(room.id, StoredRules(None, decisions), self._deadline(OUTAGE_SECONDS + RENEW_SECONDS))
+        else:
             self._put(room.id, NO_RECORD, self.wall())
 
     def _record_meeting_end(self, id: str) -> None:
-        """Tell stopped nodes that their saved rules are outdated. The room's own record would yield to a reopened room's."""
+        """Tell absent nodes that their rules are outdated. The room's own record would yield to a reopened room's."""
         if self.cluster is not None:
             self.store.write_behind([VersionedEntry(MEETING_END_KIND, id, 0, self.wall(), gone=True)])
 
@@ -498,11 +551,6 @@ def _table_of(record: StoredRules, has_prepared_lock: bool) -> Table:
     return table | {LOCK: record.decisions} if applies else table
 
 
-def _was_open_at_stop(room: Room, expiry: float) -> bool:
-    """Return whether a room had opened by the end of the stop whose record expires at `expiry`. Epochs are Unix times in µs."""
-    return room.log.epoch / 1e6 <= expiry - RETURN_SECONDS + RESAVE_SECONDS
-
-
 def _covers(table: Table, other: Table) -> bool:
     return merge_tables(table, other) == table
 
@@ -512,16 +560,28 @@ def _lock_decisions(rules: RoomRules) -> Register:
     return register if is_decided(register) else ()
 
 
+def _recorded_table(rules: RoomRules) -> Table:
+    return {key: register for key, register in rules.table.items() if key[0] in KINDS and KINDS[key[0]].is_saved}
+
+
 def _saved_table(rules: RoomRules) -> Table:
-    table = {key: register for key, register in rules.table.items() if key[0] in KINDS and KINDS[key[0]].is_saved}
+    table = _recorded_table(rules)
     if _lock_decisions(rules):
         del table[LOCK]
     return table
 
 
 def _has_rules(room: Room) -> bool:
-    """Return whether a room has anything to save that a new room would lack."""
-    return not room.id.startswith(REGISTRY) and bool(room.lock or _saved_table(room.rules))
+    """Return whether a room has rules that a new room would lack. LiveKit's clients set the departure time again."""
+    if not room.rules.table or room.id.startswith(REGISTRY):
+        return False
+    has_plan = room.plan is not None and replace(room.plan, departure_seconds=None) != NO_PLAN
+    others = (kind for kind, _, _ in room.rules.table if kind not in (LOCK[0], PLAN[0]))
+    return has_plan or room.lock is not None or any(kind in KINDS and KINDS[kind].is_saved for kind in others)
+
+
+def _has_state(room: Room) -> bool:
+    return bool(room.messages.retained.messages) or _has_rules(room)
 
 
 def _members(room: Room, now: float) -> Iterable[str]:
@@ -530,8 +590,7 @@ def _members(room: Room, now: float) -> Iterable[str]:
         for group in (room.dispatcher.listed, room.participants)
     )
     returning = (identity for identity, until in room.returning.items() if now < until)
-    admitted = (identity for identity in room.standings.by_identity if room.standings.admits(identity, now))
-    return islice(dict.fromkeys(chain(listed, returning, admitted, present)), _member_limit(room))
+    return islice(dict.fromkeys(chain(listed, returning, present)), _member_limit(room))
 
 
 def _member_limit(room: Room) -> int:

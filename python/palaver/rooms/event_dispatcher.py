@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import heapq
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
@@ -417,6 +417,17 @@ class RoomChat:
         """Retain a message for participants who join later. `seq` is the number of the message's event, or 0 if unknown."""
         self._mark_changed(self.retained.add(message, seq, limits.kept_messages, limits.kept_bytes))
 
+    def restore(self, earlier: Iterable[Message], limits: LimitSettings) -> None:
+        """Retain the messages of an interrupted meeting, ahead of those that the room has retained since."""
+        later = self.retained.with_seqs()
+        known = {message.id for _, message in later}
+        if missing := [
+            (0, old) for old in earlier if old.id not in known and not self._room.chat_rules.is_deleted(old)
+        ]:
+            self._mark_changed(self.retained.clear())
+            for seq, message in *missing, *later:
+                self.retain(message, seq, limits)
+
     def delete(self, deletion: Deletion, by: str) -> None:
         """Remove messages from the history, and tell all clients to remove them."""
         room = self._room
@@ -507,6 +518,10 @@ class RetainedMessages:
     def delete(self, deletion: Deletion) -> list[int]:
         """Drop the messages that a deletion covers, and return their serial numbers."""
         return [self._remove(number) for number, message in [*self.messages.items()] if deletion.covers(message)]
+
+    def clear(self) -> list[int]:
+        """Drop all messages, and return their serial numbers."""
+        return [self._remove(number) for number in [*self.messages]]
 
     def _insert(self, number: int, message: Message, seq: int) -> None:
         size = len(msgspec.json.encode(message))

@@ -142,6 +142,10 @@ class RoomPart:
     def finish_merge(self, copy: RoomCopy) -> None:
         """Adopt the state of the other side that refers to its participants. Also called if `is_in` is false for the copy."""
 
+    def save_at_stop(self) -> dict[str, bytes]:
+        """Return the state that `Feature.on_reopen` gets after a planned restart, by a name of the feature's choice."""
+        return {}
+
     def close(self) -> None:
         """Cancel this part's timers, because the room has closed or has moved to another node."""
 
@@ -153,6 +157,9 @@ class Feature:
 
     def on_open(self, room: Room) -> None:
         """Handle a new room that has reported its start."""
+
+    def on_reopen(self, room: Room, saved: Mapping[str, bytes]) -> None:
+        """Take what the parts of a room have saved at a stop. The room may have participants if the state arrives late."""
 
     def before_join(self, room: Room, participant: Participant, claims: Claims) -> None:
         """Handle a participant who has passed all checks, and is about to be added."""

@@ -17,6 +17,7 @@ class RoomTimers:
 
     context: DeliveryContext
     close_room: Callable[[Room, str], object]
+    close_abandoned: Callable[[Room, str], object]
     discard_room: Callable[[Room], None]
 
     def set(self, room: Room, kind: RoomTimer, when: float | None) -> None:
@@ -28,7 +29,7 @@ class RoomTimers:
     def _on_timer(self, room: Room, kind: RoomTimer) -> None:
         match kind:
             case "empty" if room.participants:
-                self.close_room(room, "nobody has joined the agents of the room")
+                self.close_abandoned(room, "nobody has joined the agents of the room")
             case "empty":
                 self.discard_room(room)
             case "end":

@@ -13,7 +13,7 @@ from palaver.protocol.methods.room_admin import MAX_ADMITTED, LockRoom
 from palaver.protocol.types import CallKind, ChatMode
 from palaver.protocol.webhooks import WebhookLock
 from palaver.rooms.decisions import Key, Register, Table
-from palaver.rooms.standings import Standings
+from palaver.rooms.standings import RETURN_SECONDS, Standings
 
 LOCK: Final[Key] = "lock", "", ""
 PLAN: Final[Key] = "plan", "", ""
@@ -120,7 +120,7 @@ class PreparedRoomSettings(RoomOptions, frozen=True, omit_defaults=True):
 
 
 class SavedRules(Struct, frozen=True):
-    """Rules that outlast a planned stop, but no crash."""
+    """Rules of a meeting, except the decisions about its lock."""
 
     table: Table
     standings: Standings
@@ -129,10 +129,17 @@ class SavedRules(Struct, frozen=True):
     """Expiry time in seconds since the Unix epoch."""
     epoch: int = 0
     """Epoch of the room if it was still open after the write, and otherwise 0."""
+    previous_end: float | None = None
+    """Time at which the previous meeting in this room has ended, or 0.0. None in the records of releases up to 0.8."""
+
+    @property
+    def began_after(self) -> float:
+        """Time up to which all ends of meetings concern earlier meetings. Release 0.8 saved rules for RETURN_SECONDS."""
+        return self.until - RETURN_SECONDS if self.previous_end is None else self.previous_end
 
 
 class StoredRules(Struct, frozen=True):
-    """Record of a room's rules at all nodes. Release 0.6 reads and writes all fields but `saved`. A new field needs a default."""
+    """Record of a room's rules at all nodes. A new field needs a default."""
 
     lock: RoomLock | None = None
     decisions: Register = ()
@@ -140,3 +147,9 @@ class StoredRules(Struct, frozen=True):
     members: frozenset[str] = frozenset()
     """Identities that may return to the room."""
     saved: SavedRules | None = None
+    """None once the meeting has ended, and in most records of releases up to 0.8."""
+
+    @property
+    def is_in_force(self) -> bool:
+        """Whether the record has a meeting, and not only the history of a lifted lock."""
+        return self.lock is not None or self.saved is not None

@@ -352,6 +352,11 @@ class SessionManager:
         self.record_end: Callable[[SignalingSession, int, str], None] = lambda session, code, text: None
         """Called with close code and close reason before a decision ends a session."""
         self.record_closed: Callable[[Room, str], None] = lambda room, text: None
+        self.on_opened: Callable[[Room], None] = lambda room: None
+        self.on_reload: Callable[[Room, Participant], None] = lambda room, participant: None
+        """Called before a participant leaves whose client may return at once."""
+        self.on_meeting_ended: Callable[[Room], None] = lambda room: None
+        """Called before a room is closed on purpose."""
         self.epoch = 0
         """Highest epoch (incarnation number) used or seen. All rooms share it, so closed rooms need not be remembered."""
         self.event_ids = EventIdAllocator(self.wall)
@@ -372,7 +377,9 @@ class SessionManager:
         self.turns = turns or TurnScheduler()
         self.faults = FaultInjector(self.timers, clock, entropy)
         self.updates = ParticipantUpdateThrottle(self.delivery, self.rooms)
-        self.room_timers = RoomTimers(self.delivery, self.close_room, self._discard_room)
+        self.room_timers = RoomTimers(
+            self.delivery, self.close_room, partial(self.close_room, ends_meeting=False), self._discard_room
+        )
         self.rules = RuleEnforcer(self, self.index.note_standings)
         self.capacity = Capacity(
             rooms=self.rooms,
@@ -680,17 +687,27 @@ class SessionManager:
             self._discard_room(room)
 
     def close_room(
-        self, room: Room, reason: str, by: str | None = None, cause: RemovalCause | None = None, is_final: bool = True
+        self,
+        room: Room,
+        reason: str,
+        by: str | None = None,
+        cause: RemovalCause | None = None,
+        is_final: bool = True,
+        *,
+        ends_meeting: bool = True,
     ) -> int:
         """Disconnect all participants with close code 4506 and close the room. Return the number of participants.
 
         A large room is closed over several turns of the event loop. Its participants can do nothing from now on.
-        Unless `is_final`, their clients may join again by themselves.
+        Unless `is_final`, their clients may join again by themselves. Unless `ends_meeting`, the room's state stays stored
+        for participants who may return.
         """
         if self.find_room(room.id) is not room:
             return 0
         if is_final:
             self.record_closed(room, reason)
+        if ends_meeting:
+            self.on_meeting_ended(room)
         count = len(room.participants)
         self.turns.begin_operation(room.id, self._close_in_steps(room, reason, by, cause))
         return count
@@ -714,7 +731,6 @@ class SessionManager:
 
         yield from in_steps(sinks, remove)
         room.last_leave_reason = "closed"
-        room.rules.end_returns()
         self._discard_room(room, cause)
 
     def hand_over(self, id: str) -> None:
@@ -756,6 +772,7 @@ class SessionManager:
         if self.settings.rooms.max_seconds:
             self.room_timers.set(room, "end", self.now() + self.settings.rooms.max_seconds)
         self.room_timers.trim_log(room)
+        self.on_opened(room)
         for notify in self.features.on_open:
             notify(room)
         return room

@@ -173,6 +173,16 @@ class Standings(Struct):
             elif (standing := local or remote) is not None:
                 self.by_identity[identity] = standing
 
+    def prolonged_to(self, until: float, now: float) -> Standings:
+        """Return a copy in which the standings that are valid now last at least until the time `until`."""
+        valid = ((name, entry) for name, entry in self.by_identity.items() if now < entry.until < until)
+        return Standings(self.by_identity | {name: replace(entry, until=until) for name, entry in valid})
+
+    def limited_to(self, until: float) -> Standings:
+        """Return a copy in which no standing lasts beyond the time `until`."""
+        entries = self.by_identity.items()
+        return Standings({name: replace(entry, until=min(entry.until, until)) for name, entry in entries})
+
     def trim(self, present: Container[str], now: float) -> None:
         """Drop expired standings and, beyond MAX_STANDINGS, the oldest. Promotions are dropped last.
 

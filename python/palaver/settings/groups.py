@@ -376,8 +376,9 @@ class RoomSettings(Struct, frozen=True, forbid_unknown_fields=True):
     ] = 0
     departure_seconds: Annotated[
         RoomSeconds,
-        "Replaces an empty_seconds or agents.departure_seconds of 0 in rooms that LiveKit's clients or API open, so that a "
-        "reload does not end them. If empty_seconds is set, that is the default.",
+        "How long a room keeps its rules and messages for a page that reloads. Rooms that LiveKit's clients or API open stay "
+        "open for this time, in place of an empty_seconds or agents.departure_seconds of 0. If empty_seconds is set, that is "
+        "the default.",
     ] = 20.0
     auto_create: Annotated[
         bool,

@@ -41,7 +41,6 @@ from palaver.sharing.media.media_placement import MediaPlacement
 from palaver.sharing.media.remote_media_node import FutureLike
 from palaver.sharing.owner_requests import OwnerRequestForwarder, RequestHandler
 from palaver.sharing.ownership import Ownership
-from palaver.sharing.planned_stop import PlannedStop
 from palaver.sharing.records import BanReplication, RoomSetupReplication
 from palaver.sharing.replica.replica_sender import ReplicaSender
 from palaver.sharing.replica.replica_store import ReplicaStore
@@ -206,7 +205,6 @@ class RoomRouter:
         self.bans = BanReplication(links, plane, clock, is_sibling, lambda: self.rooms.media.placement.machines)
         self.room_setup = RoomSetupReplication(links, plane.register, clock, is_sibling)
         self.bans.on_clock_step = self.room_setup.retry_declined
-        self.planned_stop = PlannedStop(plane, self.roster, self.room_setup, is_sibling)
         self.hosted_media = hosted_media
         hosted_media.begin(links, plane)
         self.media = MediaNodes(
@@ -287,7 +285,6 @@ class RoomRouter:
     def _membership_changed(
         self, members: frozenset[NodeIncarnation], weights: dict[str, int], is_settled: bool
     ) -> None:
-        self.planned_stop.members_changed()
         self.on_status_change()
         self.on_members(members)
         if members:
@@ -411,7 +408,6 @@ class RoomRouter:
         self.majority.unlinked(member, has_ended)
         self.roster.unlinked(member, has_ended)
         self.rooms.link_lost(member)
-        self.planned_stop.awaited_saves.discard(member)
         self.bans.unlinked(member)
         self.room_setup.unlinked(member)
         self.proxies.link_lost(member)
@@ -478,8 +474,6 @@ class RoomRouter:
             wire.ReplicaTransferEnd: lambda member, message: ownership.replica_received(member, message.room),
             wire.Handover: lambda member, message: ownership.accept_handover(message.room, member),
             wire.PlacesRequest: self.rooms.handle_places_request,
-            wire.SaveRoomsRequest: self.planned_stop.handle_save_request,
-            wire.RoomsSaved: lambda member, _: self.planned_stop.awaited_saves.discard(member),
             wire.PlacesReply: self.rooms.handle_places_reply,
             wire.MergeOffer: self.rooms.partition_merger.receive,
             wire.MergeDone: self.rooms.partition_merger.confirmed,

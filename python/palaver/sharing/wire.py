@@ -30,11 +30,9 @@ REQUIRED_FEATURES: Final = frozenset(
 """Features of OLDEST_RELEASE. A member that lacks one is refused. That release still checks each of them."""
 CONSENSUS: Final = "consensus"
 """Feature of a node that asks a leader about leases. Members without the feature vote unanimously."""
-HELD_RULES: Final = "held-rules"
-"""Feature of a node that records its planned stop, and heeds those of others (sharing/planned_stop.py)."""
 ROOM_COUNTERS: Final = "room-counters"
 """Feature of a successor that applies `ReplicatedCounters`."""
-FEATURES: Final = REQUIRED_FEATURES | {CONSENSUS, HELD_RULES, ROOM_COUNTERS}
+FEATURES: Final = REQUIRED_FEATURES | {CONSENSUS, ROOM_COUNTERS}
 """Additions to this protocol that this release understands. A node must use one that is not required only with members that
 announce it, because earlier releases skip unknown messages silently."""
 TRANSLATED_SDP: Final = "translated-sdp"
@@ -683,18 +681,6 @@ class PlacesReply(Message, frozen=True):
     route = "member", "owner"
     room: str
     is_reserved: bool
-
-
-class SaveRoomsRequest(Message, frozen=True):
-    """Request of a stopping node for the rules of the receiver's rooms, because the sender may be the first to start again."""
-
-    route = "member", "owner"
-
-
-class RoomsSaved(Message, frozen=True):
-    """Answer to a `SaveRoomsRequest`, sent after the records."""
-
-    route = "owner", "member"
 
 
 class ReplicaOutdated(Message, frozen=True):

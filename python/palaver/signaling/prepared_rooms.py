@@ -1,6 +1,6 @@
 """Rooms that an operator has configured before their first join, with their opening hours.
 
-A room gets the planned settings when the first participant joins. Changes by moderators last until the room closes.
+A room gets the planned settings when the first participant joins. Changes by moderators last until the meeting ends.
 Changes to the plan also apply to the open room.
 """
 
@@ -27,7 +27,15 @@ from palaver.records.write_queue import Change, durable
 from palaver.rooms.reserved import REGISTRY, check_not_reserved
 from palaver.rooms.rights import Claims
 from palaver.rooms.room import Room
-from palaver.rooms.rule_values import PreparedRoomSettings, RoomOptions, StoredRules, Values, new_lock, setting_values
+from palaver.rooms.rule_values import (
+    LOCK,
+    PreparedRoomSettings,
+    RoomOptions,
+    StoredRules,
+    Values,
+    new_lock,
+    setting_values,
+)
 from palaver.rooms.rules.room_rules import NO_RULES, RoomRules, RuleViews
 from palaver.rooms.session_manager import SessionManager
 from palaver.rooms.timers import Timer
@@ -116,12 +124,10 @@ class PreparedRooms:
             prepared = yield from self._put(id, plan)
             check_not_moved(room)
             room = self.sessions.find_room(id)
-        if room is None and request.lock is not UNSET:
-            yield from self.rule_store.drop(id, only_lock=True)
-            room = self.sessions.find_room(id)
         # Moderators may have changed the room.
         if room is None:
-            self.rule_store.decide_for_closed(id, setting_values(request.attributes, request), OPERATOR.identity)
+            values = setting_values(request.attributes, request) | ({} if request.lock is UNSET else {LOCK: plan.lock})
+            self.rule_store.decide_for_closed(id, values, OPERATOR.identity)
             return RoomVersionResult(prepared.version, has_changed)
         self.administration.update_room(room, replace(request, if_version=None), OPERATOR)
         if request.lock is not UNSET:
@@ -137,8 +143,7 @@ class PreparedRooms:
         """
         self.store.catch_up()
         room, entry = self.sessions.find_room(id), self.store.get(ENTRY_KIND, id)
-        record = self.rule_store.find(id)
-        if room is None and (record.lock or record.saved):
+        if room is None and self.rule_store.is_interrupted(id):
             yield from self.rule_store.drop(id)
         elif (entry is None or entry.gone) and not self.open_rooms.has(id):
             room = self.administration.find_room(id)

@@ -28,7 +28,7 @@ class Excuse(Enum):
 
     OVERRULED = "With `serve`, the stricter one stays if different authors have changed a right."
     LONE_NODE_DIED = "An owner that reaches no other node answers alone."
-    BOTH_COPIES_DIED = "If a room's owner and successor fail together, the room restarts with only its lock."
+    BOTH_COPIES_DIED = "If a room's owner and successor fail together, the room restarts with only its rules."
     SESSION_EXPIRED = (
         "A session may expire once its client, or the node at which it resumes, has been cut off for `rooms.grace_ms`."
     )

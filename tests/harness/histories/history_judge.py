@@ -19,8 +19,8 @@ from harness.histories.history_excuses import (
     was_overruled,
 )
 
-LOCK_SPREAD_SECONDS: Final = 1.0
-"""Time after its acknowledgement from which a lock must survive any fault."""
+SPREAD_SECONDS: Final = 1.0
+"""Time after its acknowledgement from which a rule must survive any fault."""
 
 
 class Violation(NamedTuple):
@@ -111,7 +111,7 @@ def _excuse_decision(
 ) -> Excuse | None:
     if was_overruled(history, decision, winners):
         return Excuse.OVERRULED
-    if _is_spread_lock(history, decision):
+    if _is_spread_rule(history, decision):
         return None
     since = max(decision.sent, previous.sent) if decision.ended <= previous.sent else decision.sent
     return excuse_by_crashes(history, decision, since, audit.ended)
@@ -136,18 +136,18 @@ def _minority_decisions(history: History) -> Iterator[Violation]:
                 yield Violation("minority decision", f"{detail}, apart from {' '.join(sorted(majority))}")
 
 
-def _is_spread_lock(history: History, decision: Request) -> bool:
-    """Return whether a decision is a lock that a healthy cluster has had the time to store at every node."""
-    is_lock = (decision.key, decision.value, decision.error) == ("lock", True, None)
-    return is_lock and all(
-        outage.ended <= decision.ended or decision.ended + LOCK_SPREAD_SECONDS <= outage.began
-        for outage in history.outages
+def _is_spread_rule(history: History, decision: Request) -> bool:
+    """Return whether a decision is a rule of the room that a healthy cluster has had the time to store at every node."""
+    ends_with_session = decision.key in ("kick", "recording") or decision.key.startswith("note of ")
+    return (decision.error, ends_with_session) == (None, False) and all(
+        outage.ended <= decision.ended or decision.ended + SPREAD_SECONDS <= outage.began for outage in history.outages
     )
 
 
 def _strangers(history: History) -> Iterator[Violation]:
     unlocks = [decision for decision in history.decisions if (decision.key, decision.value) == ("lock", False)]
-    locks = [decision for decision in history.decisions if _is_spread_lock(history, decision)]
+    spread = (decision for decision in history.decisions if _is_spread_rule(history, decision))
+    locks = [decision for decision in spread if (decision.key, decision.value) == ("lock", True)]
     for visit in history.visits:
         if visit.error is None and any(
             lock.ended < visit.sent and all(unlock.ended < lock.sent or unlock.sent > visit.ended for unlock in unlocks)

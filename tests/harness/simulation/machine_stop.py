@@ -106,4 +106,3 @@ def _hand_over(node: Node) -> None:
 
 def _ask_members(node: Node) -> None:
     node.router.roster.probe_all()
-    node.router.planned_stop.request_saves()

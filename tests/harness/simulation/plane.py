@@ -181,9 +181,8 @@ class Client:
 
 
 def save_rooms(plane: SignalingPlane) -> None:
-    """Store the rules of all rooms, as a node does whose rooms close with it."""
-    for room in plane.sessions.rooms.values():
-        plane.rule_store.save(room, is_closing=True)
+    """Store the state of all rooms, as a node does whose rooms close with it."""
+    plane.rule_store.save([*plane.sessions.rooms], is_closing=True)
 
 
 def make_plane(stage: Stage, **others: Any) -> SignalingPlane:

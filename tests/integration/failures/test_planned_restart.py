@@ -1,4 +1,4 @@
-"""A node that stops without a successor delivers its closing events, and keeps the rules of its rooms for the next start."""
+"""A node that stops without a successor delivers its closing events, and keeps the state of its rooms for the next start."""
 
 from __future__ import annotations
 
@@ -27,6 +27,7 @@ from harness.suite.suites import for_soak
 from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from integration.failures.test_room_end_after_crash import member
 from palaver.client import TestTone, connect
+from palaver.recording.recording_result import CUT_OFF
 from palaver.webhooks import webhooks
 
 
@@ -72,6 +73,8 @@ async def test_our_client_and_livekits_return_to_their_locked_call(
         await node.ask(f"/v1/rooms/{ROOM}/lock", "POST", {})
         await node.ask(f"/v1/rooms/{ROOM}/recording", "POST")
         await wait_until(lambda: any(event["event"] == "recording_started" for event in receiver.taken))
+        await otto.say("before the restart", keep=True)
+        first_file = await wait_until(lambda: next(tmp_path.glob("recordings/*/otto.webm"), None), "Otto is recorded")
 
         proxy.gate.clear()  # LiveKit's SDK must not use up its attempts on a busy machine
         await shut_down(node)
@@ -82,10 +85,19 @@ async def test_our_client_and_livekits_return_to_their_locked_call(
             await assert_locked_out(node, ROOM)
             proxy.use(node.url)
             proxy.gate.set()
-            await wait_until(lambda: len(node.node.plane.sessions.sessions) == 2, "both have returned")
+            await wait_until(lambda: len(node.node.plane.sessions.sessions) == 3, "both and the recorder have returned")
             await lena.hears("otto")
             await assert_locked_out(node, ROOM)
             assert (await server.room.list_rooms(api.ListRoomsRequest())).rooms[0].metadata == "agenda"
+            async with connected_client(node.url) as mona:
+                joined = await mona.call("join", room=ROOM, token=node.token("mona", role="moderator"))
+            assert [message["data"] for message in joined["messages"]] == ["before the restart"]
+            await wait_until(first_file.with_name("otto-2.webm").exists, "the same recording continues")
+            assert not [event for event in receiver.taken if event["event"] == "recording_finished"]
+            await node.ask(f"/v1/rooms/{ROOM}/recording", "DELETE")
+            await wait_until(lambda: any(event["event"] == "recording_finished" for event in receiver.taken))
+            (status,) = node.node.recorders.mixes.current()
+            assert (status.state, CUT_OFF in status.missing) == ("complete", False)
             await otto.leave()
 
 

@@ -164,17 +164,3 @@ def test_corrupted_entry_in_the_prepared_room_store_prevents_startup(tmp_path: P
     with pytest.raises(StartError, match="is damaged"):
         register_of(ledger, clock)
     ledger.close()
-
-
-@pytest.mark.parametrize("is_released", [False, True])
-def test_held_entry_replaces_nothing_until_it_is_released(ledger: Ledger, clock: Clock, is_released: bool) -> None:
-    register = register_of(ledger, clock)
-    entry, sums = register.put("lock", "daily", b"in force"), register.digests.sums()
-    register.apply_replicated([VersionedEntry("lock", "daily", entry.version + 1, body=b"held", is_held=True)])
-    again = register_of(ledger, clock)
-    assert (again.get("lock", "daily"), again.digests.sums()) == (entry, sums)
-    if is_released:
-        again.release_held()
-    assert again.writes.run(again.discard_held)
-    assert [stored.body for stored in register_of(ledger, clock).records()] == [b"held" if is_released else b"in force"]
-    assert not any(stored.is_held for _, stored in ledger.entries.load())

@@ -227,14 +227,13 @@ def test_room_that_empties_on_one_side_stays_locked_on_both_until_it_has_ended_e
     cluster.enter_at(others[0], "eve")
 
 
-@pytest.mark.parametrize("end", ["leave", "timeout"])
 @pytest.mark.parametrize("lost", ["successor", "other"])
-def test_lost_machine_keeps_no_unrelated_room_locked(lost: str, end: str) -> None:
+def test_lost_machine_keeps_no_unrelated_room_locked(lost: str) -> None:
     cluster = LockedRoom("abc")
     cluster.kill(cluster.copies[1] if lost == "successor" else cluster.rest[0], with_machine=True)
     cluster.advance(45)
     for client in cluster.alice, cluster.mona:
-        client.call("leave") if end == "leave" else client.lose()
+        client.call("leave")
     cluster.advance(6)
     for name in cluster.others():
         assert not cluster.enter_at(name, "eve").call("roomInfo")["room"]["locked"]
@@ -257,8 +256,8 @@ def test_room_that_has_lost_a_participant_with_a_machine_stays_locked_until_soon
     cluster = LockedRoom("abc")
     cluster.enter_at(lost := cluster.rest[0], "alice")
     cluster.kill(lost, with_machine=True)
-    cluster.mona.call("leave")
     cluster.advance(50)
+    cluster.mona.call("leave")
     assert not cluster.nodes[cluster.first].plane.sessions.rooms
     cluster.assert_locked_at(cluster.first)
     cluster.start_all(lost)

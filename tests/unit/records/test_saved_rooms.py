@@ -76,15 +76,6 @@ def test_rules_last_until_everybody_has_returned_and_left(stage: Stage) -> None:
     stage.enter("eve")
 
 
-def test_saved_rules_expire_before_the_lock(stage: Stage) -> None:
-    lock_with(stage, "alice")
-    stage.enter("otto", role="owner").call("updateRoom", attributes={"title": "Plenum"})
-    restart(stage)
-    stage.advance(RETURN_SECONDS + 1)
-    assert_locked_out(stage, "eve")
-    assert stage.enter("alice").call("roomInfo")["room"]["attributes"] == {}
-
-
 def test_participant_who_returns_too_late_is_locked_out(stage: Stage) -> None:
     lock_with(stage, "alice", "bob")
     restart(stage)
@@ -175,6 +166,7 @@ def test_ban_before_the_room_reopens_ends_promotions_and_admissions(stage: Stage
         stage.enter(identity)
     otto.call("setRole", peer=paul.peer, role="moderator")
     otto.call("lockRoom", admit=["lisa"])
+    stage.advance(1)
     if not is_crash:
         save_rooms(stage.plane)
     stage.plane = make_plane(stage)

@@ -37,18 +37,17 @@ def test_restart_of_an_empty_machine_costs_a_bystander_nothing_for_the_rooms_of_
                 "updateRoom", attributes={"topic": "roses"}
             )
         cluster.advance(1.0)
+        rows = len(cluster.ledgers["2-0"].entries.load())
         bystander, received = cluster.nodes["2-0"], []
         handle = bystander.router.received
         bystander.router.received = lambda member, messages: (received.extend(messages), handle(member, messages))
         cluster.stop_machine()
-        disk = cluster.ledgers[cluster.ending[0].name].entries
-        assert sum(entry.is_held for _, entry in disk.load()) == rooms
+        assert len(cluster.ledgers[cluster.ending[0].name].entries.load()) == rooms
         messages, size = len(received), sum(map(len, received))
         for node in cluster.ending:
             cluster.start(node.name)
         cluster.advance(7.0)
-        assert not any(entry.is_held for _, entry in disk.load())
-        return messages, size, len(cluster.ledgers["2-0"].entries.load())
+        return messages, size, len(cluster.ledgers["2-0"].entries.load()) - rows
 
     (messages, size, rows), (idle_messages, idle_size, idle_rows) = measure(rooms), measure(0)
     assert messages <= 1.5 * idle_messages

@@ -1,4 +1,4 @@
-"""A cluster keeps the rules of its rooms through a planned stop, in whatever order its nodes stop and start."""
+"""A cluster keeps the rules of its rooms through stops and crashes, in whatever order its nodes stop and start."""
 
 from __future__ import annotations
 
@@ -11,8 +11,6 @@ from harness.simulation.nodes import Cluster, ClusterClient
 from harness.simulation.plane import Refusal, save_rooms
 from harness.suite.suites import for_soak
 from palaver.ledger import MemoryBanStorage
-from palaver.records.rule_store import CHECK_SECONDS
-from palaver.sharing import wire
 
 ORDERS = ["".join(order) for order in permutations("abc")]
 
@@ -32,6 +30,7 @@ class Meeting(Cluster):
         self.otto.call("updateRoom", attributes={"title": "Plenum"}, maxPeers=5)
         if is_locked:
             self.otto.call("lockRoom")
+        self.advance(1)
 
     def shut_down(self, *groups: str) -> None:
         """Stop the nodes of each group together, with the steps of `SignalingNode`."""
@@ -40,14 +39,14 @@ class Meeting(Cluster):
             for router in routers:
                 router.roster.set_status(weight=0)
                 router.rooms.hand_over("room")
-            for name, router in zip(names, routers, strict=True):
+            for name in names:
                 self.advance(0.1)
-                router.planned_stop.request_saves()
+                plane = self.nodes[name].plane
+                plane.rule_store.save([*plane.sessions.rooms], is_closing=False)
                 self.advance(0.1)
-                assert not router.planned_stop.awaited_saves
                 self.kill(name)
-                save_rooms(self.nodes[name].plane)
-                self.nodes[name].plane.register.write_pending()
+                save_rooms(plane)
+                plane.register.write_pending()
 
     def boot(self, names: str) -> None:
         for name in names:
@@ -177,26 +176,10 @@ def stop_bystander(cluster: Meeting) -> tuple[str, str]:
     return name, "abc".replace(name, "")
 
 
-def has_saved_rules(cluster: Meeting, names: str) -> list[bool]:
-    return [cluster.nodes[name].plane.rule_store.find("room").saved is not None for name in names]
-
-
-@pytest.mark.parametrize("is_locked", [False, True])
-def test_snapshot_reaches_no_other_node_while_the_cluster_keeps_running(is_locked: bool) -> None:
-    cluster = Meeting(is_locked=is_locked)
-    stopped, _ = stop_bystander(cluster)
-    cluster.advance(CHECK_SECONDS + 1)
-    cluster.boot(stopped)
-    cluster.otto.call("setRole", peer=cluster.paul.peer, role="participant")
-    cluster.advance(1)
-    assert not any(has_saved_rules(cluster, "abc"))
-    assert bool(cluster.nodes[stopped].plane.rule_store.find("room").lock) == is_locked
-
-
 @pytest.mark.parametrize("is_locked", [False, True])
 @pytest.mark.parametrize("moves", [False, True])
 @pytest.mark.parametrize("change", ["demotion", "kick", "end"])
-def test_later_change_outranks_a_snapshot_after_a_crash_of_the_others(
+def test_later_change_outranks_the_record_of_a_stopped_node_after_a_crash_of_the_others(
     change: str, moves: bool, is_locked: bool
 ) -> None:
     cluster = Meeting(is_locked=is_locked)
@@ -223,23 +206,60 @@ def test_later_change_outranks_a_snapshot_after_a_crash_of_the_others(
         assert cluster.rejoin(stopped, "paul")[1]["you"]["role"] == "participant"
 
 
-def test_snapshot_spreads_to_nodes_that_have_crashed_and_started_earlier() -> None:
+@pytest.mark.parametrize("starts", ORDERS[::2])
+def test_rules_hold_from_the_first_node_on_after_a_crash_of_all_nodes(starts: str) -> None:
+    cluster = Meeting()
+    for name in "abc":
+        cluster.kill(name, with_machine=True)
+    for name in starts:
+        cluster.boot(name)
+        assert cluster.rules_at(name) == ("participant", "presenter", {"title": "Plenum"}, 5)
+
+
+def test_decision_that_only_crashed_nodes_have_merges_with_a_later_one_of_the_first_node() -> None:
     cluster = Meeting()
     stopped, others = stop_bystander(cluster)
+    cluster.otto.call("setRole", peer=cluster.mona.peer, role="observer")
+    cluster.advance(1)
     for name in others:
         cluster.kill(name, with_machine=True)
-    cluster.boot(others + stopped)
-    assert all(has_saved_rules(cluster, "abc"))
-    assert cluster.rules_at("c") == ("participant", "presenter", {"title": "Plenum"}, 5)
+    cluster.boot(stopped)
+    cluster.enter_at(stopped, "otto", role="owner").call("updateRoom", maxPeers=7)
+    cluster.boot(others)
+    assert cluster.rules_at("c") == ("observer", "presenter", {"title": "Plenum"}, 7)
 
 
-@pytest.mark.parametrize("joins_later", [False, True])
-def test_rules_are_saved_at_all_nodes_beside_a_member_of_release_0_7(joins_later: bool) -> None:
+def test_rules_of_an_ended_meeting_do_not_merge_into_the_rules_of_the_next() -> None:
+    cluster = Meeting(is_locked=True)
+    stopped, _ = stop_bystander(cluster)
+    for client in cluster.mona, cluster.paul, cluster.otto:
+        client.call("leave")
+    cluster.enter_at("c", "olga", role="owner").call("updateRoom", maxPeers=7)
+    cluster.boot(stopped)
+    assert cluster.rules_at(stopped) == ("moderator", "participant", {}, 7)
+
+
+@pytest.mark.parametrize("starts", ["abc", "cba"])
+@pytest.mark.parametrize("stops", [("abc",), ("a", "b", "c")], ids="-".join)
+def test_kept_messages_return_in_their_order_with_the_node_that_has_them(stops: tuple[str, ...], starts: str) -> None:
     cluster = Meeting()
-    if joins_later:
-        stop_bystander(cluster)
-    cluster.start("d").router.roster.set_status(features=wire.FEATURES - {wire.HELD_RULES})
-    cluster.advance(7)
-    if not joins_later:
-        stop_bystander(cluster)
-    assert all(has_saved_rules(cluster, "cd"))
+    cluster.otto.call("sendMessage", topic="chat", data="before", keep=True)
+    cluster.shut_down(*stops)
+    cluster.boot(starts[0])
+    cluster.rejoin(starts[0], "paul")[0].call("sendMessage", topic="chat", data="after", keep=True)
+    cluster.boot(starts[1:])
+    assert [message["data"] for message in cluster.rejoin("b", "mona")[1]["messages"]] == ["before", "after"]
+
+
+def test_kept_messages_of_a_stopped_owner_do_not_reach_the_next_meeting() -> None:
+    cluster = Meeting()
+    cluster.otto.call("sendMessage", topic="chat", data="private", keep=True)
+    cluster.advance(0.1)
+    owner = cluster.owner("room")
+    cluster.nodes[owner].plane.rule_store.save(["room"], is_closing=False)
+    cluster.advance(0.1)
+    cluster.kill(owner)
+    cluster.advance(1)
+    cluster.nodes[cluster.owner("room")].plane.prepared.close("room", "")
+    cluster.boot(owner)
+    assert not cluster.rejoin(owner, "paul")[1].get("messages")

@@ -68,7 +68,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
     #onPageHide = (event) => {
         if ("persisted" in event && event.persisted)
             return;
-        this.#sendLeave();
+        this.#sendLeave({ mayReturn: true });
         this.#end(new palaver_errors_js_1.ConnectionLost(1000, "the page was closed"));
     };
     #closeError = null;
@@ -180,9 +180,9 @@ class Palaver extends palaver_emitter_js_1.Emitter {
             this.#sendLeave();
         this.#end(new palaver_errors_js_1.ConnectionLost(1000, "you left"));
     }
-    #sendLeave() {
+    #sendLeave(params = {}) {
         if (this.#joinParams && this.state !== "closed")
-            this.#call("leave", {}, REQUEST_MS, true, () => { }).catch(() => { });
+            this.#call("leave", params, REQUEST_MS, true, () => { }).catch(() => { });
     }
     #call(method, params, timeoutMs, send, onResult) {
         const { message, reply } = this.#requests.create(method, params, timeoutMs, (result) => {

@@ -467,7 +467,7 @@ class LiveKitParticipant(ClientEventListener):
             if kind == "leave":
                 if await self._has_released_job():
                     break  # the seat remains for the next agent
-                await self.client.leave()
+                await self.client.leave(may_return=True)  # the SDK sends the same message for a reload
                 return
             await self._handle(kind, getattr(message, kind, None))
         if self._has_moved:

@@ -8,7 +8,14 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from palaver.features.recording.state import RecordingState, make_recording_id, recorders_of, requested_id
+from palaver.features.recording.state import (
+    SAVED_NAME,
+    RecordingState,
+    SavedRecording,
+    make_recording_id,
+    recorders_of,
+    requested_id,
+)
 from palaver.protocol.egress_webhooks import NO_SECRET, NOT_ALLOWED, is_allowed, signing_secret
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.room_admin import (
@@ -28,6 +35,7 @@ from palaver.protocol.mixes import (
     format_of,
 )
 from palaver.protocol.object_store import PART_SUFFIX_BYTES, S3Store, key_problem, store_problem
+from palaver.records.content_store import ContentStore
 from palaver.records.write_queue import Deferred
 from palaver.rooms.room import Room
 from palaver.rooms.rule_values import RECORDING
@@ -47,6 +55,7 @@ class RecordingController:
     settings: LiveSettings
     wall: Callable[[], float]
     sessions: SessionManager
+    content: ContentStore
     unavailable_reason: Callable[[], str] = lambda: ""
     """Function that returns why the node cannot record now, or an empty string."""
     check_capacity: Callable[[], str] = lambda: ""
@@ -115,6 +124,14 @@ class RecordingController:
         room.decide({RECORDING: id}, actor.identity, by=None)
         self.on_mix_requested(status)
         return True
+
+    def interrupted_id(self, room: str) -> str:
+        """Return the id of the recording that continues if a closed room reopens, or an empty string."""
+        saved = SavedRecording.find(self.content.find(room).parts)
+        return "" if saved is None else saved.status.id
+
+    def stop_interrupted(self, room: str) -> None:
+        self.content.drop_part(room, SAVED_NAME)
 
     def stop(self, room: Room, actor: Principal) -> bool:
         """Remove all recorders from the room, which finalizes their files. Return False if nobody records the room."""

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from palaver.features.recording.controller import RecordingController
 from palaver.features.recording.handler import RecordingHandler
-from palaver.features.recording.state import RecordingRecord, RecordingState, recorders_of, requested_id
+from palaver.features.recording.state import RecordingRecord, RecordingState, SavedRecording, recorders_of, requested_id
 from palaver.protocol.errors import ProtocolError
 from palaver.rooms.participant import Participant
 from palaver.rooms.rights import Claims, is_node_recorder
@@ -25,7 +25,10 @@ class Recordings(SignalingFeature):
 
     def __init__(self, plane: SignalingPlane) -> None:
         self._sessions = sessions = plane.sessions
-        self.controller = RecordingController(plane.administration, sessions.settings, plane.wall, sessions)
+        self._streams = plane.streams
+        self.controller = RecordingController(
+            plane.administration, sessions.settings, plane.wall, sessions, plane.rule_store.content
+        )
         sessions.rules.effects[RECORDING[0]] = _follow_decision
 
     @property
@@ -44,6 +47,16 @@ class Recordings(SignalingFeature):
         open_room = self._sessions.rooms.get(room)
         if is_node_recorder(claims, room) and (open_room is None or requested_id(open_room) != claims.identity):
             raise ProtocolError("not_found", "the recording has ended")
+
+    def on_reopen(self, room: Room, saved: Mapping[str, bytes]) -> None:
+        """Continue the recording of a room whose node has stopped, unless the room has decided otherwise since."""
+        if (recording := SavedRecording.find(saved)) is None or RECORDING in room.rules.table or recorders_of(room):
+            return
+        if not room.participants:  # the first client may have asked for a peer-to-peer call
+            room.call = self._streams.kind_of_call("node")
+        if room.call == "node":
+            room.part(RecordingState).request(recording.status.id, recording.status, recording.store)
+            room.decide({RECORDING: recording.status.id}, "", by=None)
 
     def before_join(self, room: Room, participant: Participant, claims: Claims) -> None:
         if participant.grants.recorder:

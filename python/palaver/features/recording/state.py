@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from datetime import UTC, datetime
-from typing import Any, Protocol
+from typing import Any, Final, Protocol
 
-from msgspec import UNSET
+import msgspec
+from msgspec import UNSET, Struct
 
 from palaver.protocol import events
 from palaver.protocol.methods.session import RoomProperties
@@ -17,6 +19,8 @@ from palaver.rooms.participant import Participant
 from palaver.rooms.parts import RoomCopy, RoomPart
 from palaver.rooms.rights import Claims, name_in_recording_id
 from palaver.rooms.room import Room
+
+SAVED_NAME: Final = "recording"
 
 
 class RecordingRecord(Protocol):
@@ -42,6 +46,17 @@ def requested_id(room: Room) -> str:
     """Return the id of the recording that the node must make of a room, or an empty string."""
     state = room.find_part(RecordingState)
     return "" if state is None else state.requested_id
+
+
+class SavedRecording(Struct, frozen=True):
+    """Recording of a room whose node has stopped."""
+
+    status: Mix
+    store: S3Store | None
+
+    @classmethod
+    def find(cls, saved: Mapping[str, bytes]) -> SavedRecording | None:
+        return msgspec.msgpack.decode(saved[SAVED_NAME], type=cls) if SAVED_NAME in saved else None
 
 
 class RecordingState(RoomPart):
@@ -163,6 +178,11 @@ class RecordingState(RoomPart):
             "recording_store": self.store,
             "recording_problem": self.problem,
         }
+
+    def save_at_stop(self) -> dict[str, bytes]:
+        if self.status is None:
+            return {}
+        return {SAVED_NAME: msgspec.msgpack.encode(SavedRecording(self.status, self.store))}
 
     @staticmethod
     def is_in(record: RecordingRecord) -> bool:

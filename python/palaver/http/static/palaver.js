@@ -96,7 +96,7 @@ export class Palaver extends Emitter {
     #onPageHide = (event) => {
         if ("persisted" in event && event.persisted)
             return;
-        this.#sendLeave();
+        this.#sendLeave({ mayReturn: true }); // a page cannot tell its end from a reload
         this.#end(new ConnectionLost(1000, "the page was closed"));
     };
     #closeError = null;
@@ -246,9 +246,9 @@ export class Palaver extends Emitter {
         this.#end(new ConnectionLost(1000, "you left"));
     }
     /** Send `leave` without waiting for the reply. Also needed during a join, because the node may have created the session already. */
-    #sendLeave() {
+    #sendLeave(params = {}) {
         if (this.#joinParams && this.state !== "closed")
-            this.#call("leave", {}, REQUEST_MS, true, () => { }).catch(() => { });
+            this.#call("leave", params, REQUEST_MS, true, () => { }).catch(() => { });
     }
     // ---- requests
     #call(method, params, timeoutMs, send, onResult) {

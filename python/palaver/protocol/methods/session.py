@@ -188,6 +188,8 @@ class JoinResult(Result):
 
 class Leave(Params):
     reason: Text = ""
+    may_return: bool = False
+    """Whether the client may be back at once, as after the reload of a page. The room then keeps its state for it."""
 
 
 class Disconnect(Params):

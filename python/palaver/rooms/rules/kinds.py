@@ -30,7 +30,7 @@ class Kind:
     is_right = False
     """Whether rival decisions of several authors give the `stricter` value, and not the later one."""
     is_saved = True
-    """Whether the rule outlasts a planned stop."""
+    """Whether the rule is in the room's record, and so outlasts an interruption."""
 
     def stricter(self, earlier: Any, later: Any) -> Any:
         return later
@@ -178,7 +178,7 @@ def room_mute_values(mutes: ModeratorMutes, exempt: set[str], sources: Iterable[
 
 
 class Recording(Kind):
-    """Id of the requested recording. The feature that records has the effect."""
+    """Id of the requested recording. The feature that records has the effect, and saves the recording at a stop."""
 
     type, is_saved = str | None, False
 
@@ -232,7 +232,7 @@ class Plan(Kind):
 class State(Kind):
     """Private value of an application, which exists only in the table."""
 
-    type, is_saved = str, False
+    type = str
 
     def is_deleted(self, rules: RuleViews, who: str, name: str, value: str) -> bool:
         return not value

@@ -641,7 +641,10 @@ class SessionHandler:
     # --- leave and heartbeat ---
 
     def leave(self, message: Message, params: Leave) -> Empty:
-        self.sessions.end(message.caller.session, "left")
+        session = message.caller.session
+        if params.may_return and session.room is not None and session.participant is not None:
+            self.sessions.on_reload(session.room, session.participant)
+        self.sessions.end(session, "left")
         message.close_after_reply = (CloseCode.NORMAL, "left")
         return EMPTY
 
