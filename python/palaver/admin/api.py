@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import math
 from bisect import bisect_right
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import Any, Final, TypeVar
 
@@ -108,18 +108,27 @@ class RequestForwarder:
                 # The caller may have given up long ago, and the request would undo what was decided since.
                 raise ProtocolError("unavailable", "this node has stalled, and has changed nothing; repeat the request")
             return await self._nodes.ask_owner(call.path["room"], request.encode(), is_wanted=operation.opens_room)
-        if not (isinstance(call.query, ListQuery) and call.query.cluster):
+        if not isinstance(call.query, ListQuery):
             return None
-        return encode_result(operation, await self._collect_page(operation, request, call))
+        if call.query.cluster:
+            return encode_result(operation, await self._collect_page(operation, request, call))
+        if "cluster" not in request.query and (workers := self._nodes.other_workers()):
+            return encode_result(operation, await self._collect_page(operation, request, call, workers))
+        return None
 
-    async def _collect_page(self, operation: Operation, request: AdminRequest, call: OperationCall) -> Any:
-        """Return a page of a cluster-wide list. Nodes send their likely shares of the page, and then what it still lacks."""
+    async def _collect_page(
+        self, operation: Operation, request: AdminRequest, call: OperationCall, workers: Sequence[NodeRef] = ()
+    ) -> Any:
+        """Return a page of a list that covers this node and the `workers`, or else the whole cluster.
+
+        Nodes send their likely shares of the page, and then what it still lacks.
+        """
         limit: int = call.query.limit
         order: Order = getattr(call.query, "order", "name")
         is_spread = operation.result in (RoomPage, SessionPage) and order == "name"
-        share = _likely_share(limit, 1 + len(self._nodes.other_nodes())) if is_spread else limit
+        share = _likely_share(limit, 1 + len(workers or self._nodes.other_nodes())) if is_spread else limit
         own = self._nodes.this_node(), await operation.execute(call)
-        responses = await self._nodes.ask_others(_with_query(request, limit=str(share)))
+        responses = await self._ask_all(workers, _with_query(request, limit=str(share)))
         pages: list[Any] = [decode_response(response, operation.result, operation.status) for _, response in responses]
         nodes = [node for node, _ in responses]
         if share < limit:
@@ -131,6 +140,12 @@ class RequestForwarder:
             running = self._nodes.other_nodes()
             unresponsive = [node for node in unresponsive if node in running]
         return merge_pages([(node, page) for node, page in answers if page is not None], unresponsive, limit, order)
+
+    async def _ask_all(self, workers: Sequence[NodeRef], request: bytes) -> list[tuple[NodeRef, AdminResponse | None]]:
+        if not workers:
+            return await self._nodes.ask_others(request)
+        responses = await asyncio.gather(*(self._nodes.ask_node(worker.id, request) for worker in workers))
+        return [*zip(workers, responses, strict=True)]
 
     async def _extend_page(self, request: AdminRequest, ids: list[str], limit: int, node: NodeRef, page: Any) -> Any:
         """Return a node's page with all entries that may be among the first `limit`, or None. `ids` are the known entries."""

@@ -53,6 +53,12 @@ class ClusterAdminClient(Protocol):
     def other_nodes(self) -> list[NodeRef]:
         """Return the other nodes that may own rooms. Omit unreachable nodes if their rooms have been taken over."""
 
+    def nodes_with_unknown_rooms(self) -> list[NodeRef]:
+        """Return the unreachable nodes that may go on with rooms of which no reachable node has a replica."""
+
+    def other_workers(self) -> list[NodeRef]:
+        """Return the other worker processes of this node's supervisor or web server."""
+
     def moving_rooms(self) -> list[str]:
         """Return the rooms that this node has just handed over, is restoring, or has a lost owner's replica of."""
 

@@ -45,6 +45,8 @@ class OpenRoomsApi:
         views = await (self._look_up(names) if 0 < len(names) <= MAX_LOOKUPS else self._list_all())
         views.sort(key=lambda view: (view.id, view.term))  # of two owners, the one with the greater term counts
         rooms = {view.id: view for view in views if view.epoch and (not names or view.id in names)}
+        if self._nodes and names - rooms.keys() and (lost := self._nodes.nodes_with_unknown_rooms()):
+            raise _incomplete_list(lost[0].name or lost[0].id)
         return RoomPage([*rooms.values()])
 
     async def _look_up(self, names: Collection[str]) -> list[RoomView]:
@@ -68,7 +70,7 @@ class OpenRoomsApi:
         moving = await self._moving_rooms(node)
         cursor: str | None = ""
         while cursor is not None:
-            query = {"limit": str(MAX_PAGE), "cursor": cursor}
+            query = {"limit": str(MAX_PAGE), "cursor": cursor, "cluster": "false"}
             response = await self._ask(node, AdminRequest("listRooms", {}, query, door_arguments={ONLY_OPEN: "true"}))
             page = _decode(response, RoomPage, "this node" if node is None else node.name or node.id)
             views += page.rooms

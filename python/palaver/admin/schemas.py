@@ -52,7 +52,9 @@ class ParticipantQuery(PageQuery, frozen=True):
 
 
 class ListQuery(PageQuery, frozen=True):
-    cluster: Annotated[bool, Meta(description="Whether to include all nodes of the cluster.")] = False
+    cluster: Annotated[
+        bool, Meta(description="true: all nodes. false: one process. Omitted: this node's workers.")
+    ] = False
 
 
 Order = RoomOrder
@@ -189,8 +191,10 @@ class ListPage(Result, kw_only=True):
 
     cursor: str | None = None
     total: Annotated[int, Meta(description="Total on all pages, without unopened prepared rooms. Omitted if 0.")] = 0
-    nodes: Annotated[list[NodeItemCount], Meta(description="With `cluster`: nodes that have responded.")] = []
-    silent: Annotated[list[NodeRef], Meta(description="With `cluster`: nodes whose items are missing.")] = []
+    nodes: Annotated[
+        list[NodeItemCount], Meta(description="Nodes or workers that have responded, if several were asked.")
+    ] = []
+    silent: Annotated[list[NodeRef], Meta(description="Nodes or workers whose items are missing.")] = []
 
 
 class LockView(Result):

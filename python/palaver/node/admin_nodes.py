@@ -10,11 +10,12 @@ from palaver.admin import AdminResponse, NodeRef, RoomLocation
 from palaver.links.port import NO_OWNER, NodeIncarnation
 from palaver.links.tcp import LINKABLE_STATUSES
 from palaver.node.cluster_rooms import POLL_SECONDS, RoomRouterDriver, resolve_future
-from palaver.node.membership import Membership
+from palaver.node.membership import Membership, machines_of
 from palaver.protocol.errors import ProtocolError
 from palaver.rooms.room import Room
 from palaver.rooms.session import SignalingSession
 from palaver.rooms.session_manager import SessionManager
+from palaver.settings import Worker
 from palaver.sharing import wire
 from palaver.sharing.clients.remote_clients import RemoteClient
 
@@ -22,7 +23,10 @@ from palaver.sharing.clients.remote_clients import RemoteClient
 class LinkedClusterAdminClient:
     """Access of the admin API to other nodes. Until the node has joined its cluster, all rooms count as owned by this node."""
 
-    def __init__(self, rooms: RoomRouterDriver, membership: Membership, sessions: SessionManager) -> None:
+    def __init__(
+        self, rooms: RoomRouterDriver, membership: Membership, sessions: SessionManager, worker: Worker | None
+    ) -> None:
+        self._worker = worker
         self._rooms = rooms
         self._membership = membership
         self._sessions = sessions
@@ -93,6 +97,34 @@ class LinkedClusterAdminClient:
         statuses = LINKABLE_STATUSES - {"unreachable"} if has_taken_over else LINKABLE_STATUSES
         nodes = {member.node_id for member in self._membership.members() if member.status in statuses}
         nodes.update(member.node for member in router.roster.members)
+        nodes.update(node.id for node in self.nodes_with_unknown_rooms())
+        return [self._ref(node) for node in sorted(nodes) if node != self._membership.node_id]
+
+    def nodes_with_unknown_rooms(self) -> list[NodeRef]:
+        # With `refuse`, only the majority has open rooms, and a minority's requests fail anyway.
+        if not self._rooms.has_started or self._sessions.settings.rooms.partition != "serve":
+            return []
+        lost = {member.node_id for member in self._membership.members() if member.status == "unreachable"}
+        lost -= {member.node for member in self._rooms.router.roster.members}
+        if len(lost) < 2:
+            return []
+        # A replica is at another node than its room, and on another machine if there is one.
+        machines = machines_of(self._membership)
+        lost_machines = {machines.get(node, node) for node in lost}
+        is_one_other_machine = len(lost_machines) == 1 and machines[self._membership.node_id] not in lost_machines
+        return [] if is_one_other_machine else [self._ref(node) for node in sorted(lost)]
+
+    def other_workers(self) -> list[NodeRef]:
+        if self._worker is None or not self._rooms.has_started:
+            return []
+        members = self._rooms.router.roster.members
+        if self._worker.in_web_server:  # these workers have no supervisor that introduces them
+            machines = machines_of(self._membership)
+            nodes = [
+                member.node for member in members if machines.get(member.node) == machines[self._membership.node_id]
+            ]
+        else:
+            nodes = [member.node for member in members if self._worker.invitation or self._rooms.is_sibling(member)]
         return [self._ref(node) for node in sorted(nodes) if node != self._membership.node_id]
 
     def moving_rooms(self) -> list[str]:

@@ -320,7 +320,7 @@ class NodeComponents(NodeParts):
         self.cluster = self.other_nodes = self.gate = nodes = None
         if rooms is not None:
             self.cluster = create_membership(settings, name, lambda: node_vitals(self), is_new=is_new, worker=worker)
-            nodes = self.other_nodes = LinkedClusterAdminClient(rooms, self.cluster, plane.sessions)
+            nodes = self.other_nodes = LinkedClusterAdminClient(rooms, self.cluster, plane.sessions, worker)
             self.gate = JoinGate(settings, worker, self.cluster, rooms)
         self.turn = TurnDriver(self, rooms, lambda: self.media)
         drain.end_allocations = self.turn.drain

@@ -11,9 +11,11 @@ import pytest
 from livekit.protocol.egress import ListEgressRequest
 from livekit.protocol.room import CreateRoomRequest, ListRoomsRequest, ListRoomsResponse
 
+from harness.clients.operator import ADMIN_SETTINGS, ask
 from harness.livekit.server_api import call_api, server_token, two_nodes
-from harness.processes.cluster import open_room_at, process_cluster
+from harness.processes.cluster import kill_together, open_room_at, process_cluster
 from harness.processes.node import RunningNode
+from harness.processes.process import serving_process
 from harness.suite.suites import for_soak
 from harness.suite.waiting import poll_until
 from palaver.admin import open_rooms
@@ -90,6 +92,38 @@ def test_lists_work_again_once_the_majority_has_given_up_a_killed_node(tmp_path:
         node = cluster.nodes["a"].running
         poll_until(lambda: asyncio.run(call_api(node, token, "ListRooms", ListRoomsRequest())).code == "ok")
         assert asyncio.run(call_api(node, token, "ListEgress", ListEgressRequest())).code == "ok"
+
+
+def test_lists_fail_while_a_room_and_its_replica_may_be_at_unreachable_nodes(tmp_path: Path) -> None:
+    """A node cannot tell killed nodes from those that go on beyond a partition."""
+    token = server_token(roomList=True, roomRecord=True)
+    with process_cluster(tmp_path, "abc", "--set", "doors.livekit=true") as cluster:
+        alone, *lost = cluster.nodes.values()
+        own = open_room_at(alone)
+        kill_together([node.running for node in lost])
+        poll_until(lambda: [*alone.statuses().values()].count("unreachable") == 2)
+
+        def code_of(method: str, request) -> str:
+            return asyncio.run(call_api(alone.running, token, method, request)).code
+
+        assert code_of("ListRooms", ListRoomsRequest()) == code_of("ListEgress", ListEgressRequest()) == "unavailable"
+        assert code_of("ListRooms", ListRoomsRequest(names=[own, "elsewhere"])) == "unavailable"
+        assert code_of("ListRooms", ListRoomsRequest(names=[own])) == "ok"
+
+
+def test_lists_of_a_node_cover_all_its_workers(tmp_path: Path) -> None:
+    names = sorted(map("room-{}".format, range(20)))
+    flags = ("--workers", "2", "--set", "doors.livekit=true", "--set", "media.embedded=false")
+    with serving_process(tmp_path, ADMIN_SETTINGS, *flags) as node:
+        for name in names:
+            assert ask(node.http, f"/v1/rooms/{name}/open", "POST", {"waitS": 600}).status == 200
+        for worker in node.where["workers"]:
+            first = ask(worker["http"], "/v1/rooms?limit=15").json
+            rest = ask(worker["http"], f"/v1/rooms?cursor={first['cursor']}").json
+            assert ([room["id"] for room in first["rooms"] + rest["rooms"]], first["total"]) == (names, 20)
+        assert ask(node.http, "/v1/rooms?cluster=false").json["total"] < 20
+        _, body = asyncio.run(call_api(node, server_token(roomList=True), "ListRooms", ListRoomsRequest()))
+        assert [room.name for room in ListRoomsResponse.FromString(body).rooms] == names
 
 
 @pytest.mark.parametrize("partition", ["serve", *for_soak("refuse")])

@@ -166,4 +166,4 @@ async def test_worker_processes_share_the_media_engine_of_the_first_worker_even_
 
 
 def decides(worker: dict[str, Any], room: str) -> bool:
-    return room in {each["id"] for each in ask(worker["http"], "/v1/rooms").json["rooms"]}
+    return room in {each["id"] for each in ask(worker["http"], "/v1/rooms?cluster=false").json["rooms"]}
