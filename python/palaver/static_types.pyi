@@ -192,7 +192,6 @@ class _Webhooks(TypedDict, total=False):
     timeout_seconds: float | str
     deadline_seconds: float | str
     format: str
-    refused: str
     egress_allowed_urls: Sequence[str]
 
 class _Cluster(TypedDict, total=False):
@@ -416,7 +415,6 @@ _Settings = TypedDict(
         "webhooks.timeout_seconds": float | str,
         "webhooks.deadline_seconds": float | str,
         "webhooks.format": str,
-        "webhooks.refused": str,
         "webhooks.egress_allowed_urls": Sequence[str],
         "cluster.enabled": bool | str,
         "cluster.name": str | PathLike[str],
@@ -605,7 +603,6 @@ _SettingName: TypeAlias = Literal[
     "webhooks.timeout_seconds",
     "webhooks.deadline_seconds",
     "webhooks.format",
-    "webhooks.refused",
     "webhooks.egress_allowed_urls",
     "cluster.enabled",
     "cluster.name",

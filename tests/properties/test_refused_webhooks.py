@@ -38,6 +38,26 @@ def deliver(times, refuses, chance, attempts=5, kept=None):
     return arrivals, requests
 
 
+def test_event_that_has_stepped_aside_is_retried_rarely_until_its_deadline():
+    for seed in range(20):
+        chance, attempts = random.Random(seed), []
+
+        def refuses(number, now, attempts=attempts):
+            attempts += [now] * (number == 1)
+            return number == 1
+
+        assert [number for number, _ in deliver([0, 0], refuses, chance, 1)[0]] == [2]
+        assert attempts[-1] >= DEADLINE_SECONDS > attempts[-2] and len(attempts) < 20, seed
+
+
+def test_refused_events_arrive_once_the_receiver_is_mended():
+    for seed in range(50):
+        chance = random.Random(seed)
+        times, refused = random_times(chance, 40, 500), set(chance.sample(range(1, 40), chance.randrange(1, 39)))
+        arrivals, _ = deliver(times, lambda number, now, refused=refused: number in refused and now < 600, chance)
+        assert [number for number, _ in arrivals] == sorted({*range(1, 41)} - refused) + sorted(refused), seed
+
+
 def random_times(chance, count, seconds):
     return sorted(chance.uniform(0, seconds) for _ in range(count))
 

@@ -23,6 +23,7 @@ from palaver.admin.open_rooms import OpenRoomsApi
 from palaver.admin.room_state import RoomStateApi
 from palaver.features.recording.feature import Recordings
 from palaver.node.cluster_admin import GossipClusterAdmin, MajoritySource, NatsClusterAdmin, StatusSource
+from palaver.node.event_delivery import event_order_operations
 from palaver.node.gossip_membership import GossipMembership
 from palaver.node.report import node_report, node_view
 from palaver.sharing.owner_requests import RequestHandler
@@ -80,6 +81,8 @@ def create_admin(node: NodeParts) -> NodeAdminService:
     handle_request: RequestHandler = lambda request, reply: reply(503, b"")  # noqa: E731
     if nodes is not None:
         node_queries = (node_api.list_operation, refusals.list_operation, *events.internal_operations)
+        if webhooks is not None:
+            node_queries += event_order_operations(webhooks.order)
         operations = (*room_api.operations, *feature_operations, *node_queries, *internal_operations)
         handle_request = RequestExecutor(
             operations, room_api.notify_participants, nodes.confirm, wide_names=wide_names

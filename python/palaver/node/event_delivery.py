@@ -4,8 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from pathlib import Path
+from typing import Final
+
+import msgspec
 
 from palaver.admin import EventsApi
+from palaver.admin.cluster_client import ClusterAdminClient
+from palaver.admin.operation import Operation
+from palaver.admin.requests import AdminRequest, decode_response
 from palaver.node.cluster_rooms import RoomRouterDriver
 from palaver.node.state_lock import can_lock
 from palaver.protocol.egress_webhooks import signing_secret
@@ -15,7 +21,38 @@ from palaver.webhooks import WebhookService
 from palaver.webhooks.callbacks import ApplicationCallbacks
 from palaver.webhooks.egress_delivery import EgressFormat
 from palaver.webhooks.journal import has_pending
+from palaver.webhooks.schedule import RoomState
+from palaver.webhooks.shared_order import EarlierEvents, LaterEvent, OverdueRooms, SharedOrder
 from palaver.webhooks.webhooks import JOURNAL_FILE
+
+REPORT_OVERDUE: Final = "reportOverdueEvents"
+ASK_ABOUT_EARLIER: Final = "askAboutEarlierEvents"
+
+
+class EventOrderClient:
+    """Sender of the messages of SharedOrder, as internal admin requests. A node of release 0.8 refuses them, without effect."""
+
+    def __init__(self, nodes: ClusterAdminClient) -> None:
+        self._nodes = nodes
+
+    async def report_overdue(self, rooms: list[int], seconds: float) -> None:
+        report = OverdueRooms(self._nodes.this_node().id, rooms, seconds)
+        await self._nodes.ask_others(AdminRequest(REPORT_OVERDUE, {}, {}, msgspec.json.encode(report)).encode())
+
+    async def ask_about(self, node: str, event: LaterEvent) -> RoomState | None:
+        request = AdminRequest(ASK_ABOUT_EARLIER, {}, {}, msgspec.json.encode(event))
+        answer = decode_response(await self._nodes.ask_node(node, request.encode()), EarlierEvents)
+        return None if answer is None else answer.state
+
+
+def event_order_operations(order: SharedOrder) -> tuple[Operation, ...]:
+    """Return the operations that answer the EventOrderClient of other nodes."""
+    return (
+        Operation("GET", "", REPORT_OVERDUE, "Note the rooms whose events are overdue at another node.",
+                  lambda call: order.note_overdue(call.body), None, body=OverdueRooms),
+        Operation("GET", "", ASK_ABOUT_EARLIER, "Return whether an event has to wait for events of this node.",
+                  lambda call: EarlierEvents(order.state_for(call.body)), EarlierEvents, body=LaterEvent),
+    )  # fmt: skip
 
 
 def create_webhooks(
@@ -59,9 +96,11 @@ def has_event_readers(settings: Settings, application: ApplicationCallbacks | No
     return application is not None or bool(urls or settings.events.nats or settings.http.admin_token)
 
 
-async def start_event_delivery(webhooks: WebhookService, events: EventsApi, rooms: RoomRouterDriver | None) -> None:
+async def start_event_delivery(
+    webhooks: WebhookService, events: EventsApi, rooms: RoomRouterDriver | None, nodes: ClusterAdminClient | None
+) -> None:
     """Start sending events. Events from before a crash are skipped if the node that took over their room has sent them."""
-    if rooms is None:
+    if rooms is None or nodes is None:
         await webhooks.start()
         return
 
@@ -69,7 +108,7 @@ async def start_event_delivery(webhooks: WebhookService, events: EventsApi, room
         is_open = await rooms.is_elsewhere(incarnation.room) and not await events.is_replaced(incarnation)
         return is_open or await events.has_newer_events_elsewhere(incarnation)
 
-    await webhooks.start(is_elsewhere, events.event_ids_elsewhere)
+    await webhooks.start(is_elsewhere, events.event_ids_elsewhere, EventOrderClient(nodes))
 
 
 def abandoned_journals(settings: Settings, worker: Worker | None) -> list[str]:

@@ -255,7 +255,7 @@ class SignalingNode:
             parts.tasks.start(self._give_way_to_twin(self.cluster), "displacement")
             parts.tasks.start(warn_of_two_machines(parts.live, self.cluster, self.rooms), "cluster size")
         if self.webhooks is not None:
-            await start_event_delivery(self.webhooks, parts.admin.events, self.rooms)
+            await start_event_delivery(self.webhooks, parts.admin.events, self.rooms, parts.other_nodes)
         parts.tasks.start(self._run_timers(LoadSampler(parts, TICK_SECONDS)), "session timers")
         parts.tasks.start(self.recorders.run(), "recorders")
         parts.tasks.start(parts.engine_switch.run(), "engine switch")

@@ -558,11 +558,6 @@ class WebhookSettings(Struct, frozen=True, forbid_unknown_fields=True):
     format: Annotated[
         Literal["palaver", "livekit"], "Webhook format. livekit: only LiveKit's events, as its SDKs read them."
     ] = "palaver"
-    refused: Annotated[
-        Literal["auto", "wait", "skip"],
-        "Effect of a webhook that a receiver keeps refusing. wait: its room's later events wait. skip: it is discarded once the "
-        "receiver accepts a later one. auto: skip in LiveKit's format, otherwise wait.",
-    ] = "auto"
     egress_allowed_urls: Annotated[
         Texts,
         "URLs to which a LiveKit egress may send its own webhooks. Each also allows the paths below it, and any query.",

@@ -47,6 +47,10 @@ _FILE_SUFFIX: Final = "_FILE"
 """Suffix of a variable that names the file with a secret, as is usual for containers."""
 _INVITATION: Final = "cluster.invitation"
 """Path of the only secret whose file is read later, because the file may be deleted once the node has used the invitation."""
+REMOVED_SETTINGS: Final = {
+    "webhooks.refused": "a refused webhook now steps aside and is retried; a receiver that needs later ones to wait answers 503",
+}
+"""Advice for each setting that an earlier release had, by its path."""
 
 
 class Source(Struct, frozen=True):
@@ -269,6 +273,8 @@ class _SettingsReader:
             for name, value in table.items():
                 if setting := self._settings.get(f"{group}.{name}"):
                     self._set_value(setting, value, where, lines)
+                elif (path_in_file := f"{group}.{name}") in REMOVED_SETTINGS:
+                    self._add_problem(where, line_of(lines, (group, name)), _removal_notice(path_in_file))
                 else:
                     suggestion = _suggestion(name, self.values[group]) or _suggestion(name, self._settings)
                     self._add_problem(where, line_of(lines, (group, name)), f"unknown key {group}.{name}{suggestion}")
@@ -325,6 +331,9 @@ class _SettingsReader:
         group, _, rest = path.partition(".")
         name, _, entry = rest.partition(".")
         setting = self._settings.get(f"{group}.{name}")
+        if path in REMOVED_SETTINGS:
+            self._add_problem(where, None, _removal_notice(path))
+            return
         if setting is None or (entry and not setting.is_table):
             if where.startswith(ENV_PREFIX):
                 suggestion = _suggestion(where, [known.env for known in self._settings.values()])
@@ -503,6 +512,10 @@ def _format_value(value: object) -> str:
         return f"this {type(value).__name__}"
     text = without_userinfo(text)
     return text if len(text) <= 60 else text[:57] + "…"
+
+
+def _removal_notice(path: str) -> str:
+    return f"{path} no longer exists, so delete it: {REMOVED_SETTINGS[path]}"
 
 
 def _suggestion(name: str, known: Iterable[str]) -> str:

@@ -11,7 +11,7 @@ import msgspec
 from palaver.errors import PalaverError
 from palaver.features.app_methods.methods import AppCallTimeout
 from palaver.settings import WebhookSettings
-from palaver.webhooks.delivery import EventSender, MarkDone, ReadEvent
+from palaver.webhooks.delivery import ERROR_ATTEMPTS, TIMEOUT_ATTEMPTS, EventRefused, EventSender, MarkDone, ReadEvent
 
 log = logging.getLogger(__name__)
 
@@ -35,6 +35,10 @@ class ApplicationCallbacks(NamedTuple):
 class CallbackFailed(PalaverError):
     """Error for a callback that has raised or timed out. The message has no text of the application, which may be private."""
 
+    def __init__(self, message: str, *, is_late: bool = False) -> None:
+        super().__init__(message)
+        self.is_late = is_late
+
 
 async def run_callback(name: str, callback: Callback, body: bytes, seconds: float) -> object:
     """Call a callback with a decoded JSON body, and return its result. Log any failure, and raise CallbackFailed."""
@@ -44,7 +48,7 @@ async def run_callback(name: str, callback: Callback, body: bytes, seconds: floa
         is_late = isinstance(error, AppCallTimeout)
         failure = f"has not returned within {seconds:g} s" if is_late else f"has raised {type(error).__name__}"
         log.exception("%s %s", name, failure)
-        raise CallbackFailed(f"{name} {failure}") from None
+        raise CallbackFailed(f"{name} {failure}", is_late=is_late) from None
 
 
 class CallbackEventSender(EventSender):
@@ -63,5 +67,6 @@ class CallbackEventSender(EventSender):
         try:
             await run_callback(EVENT_CALLBACK, self._callback, body, self._timeout)
         except CallbackFailed as error:
-            return str(error)
+            attempts = TIMEOUT_ATTEMPTS if error.is_late else ERROR_ATTEMPTS
+            raise EventRefused(str(error), attempts, suggests_outage=error.is_late) from None
         return ""

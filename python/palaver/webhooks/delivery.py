@@ -16,16 +16,23 @@ from palaver.protocol.errors import ProtocolError
 from palaver.settings import WebhookSettings
 from palaver.tasks import TaskSet, cancel_and_wait
 from palaver.timeouts import timeout_after
-from palaver.webhooks.schedule import DeliveryQueue
+from palaver.webhooks.schedule import DeliveryQueue, RoomState
 
 log = logging.getLogger(__name__)
 
 MAX_CONCURRENT_REQUESTS: Final = 16
 """Maximum number of concurrent requests to one receiver. Sufficient for 1,000 events per second at 16 ms each."""
 
-DISCARDED_HELP: Final = (
-    "Events discarded because of webhooks.deadline_seconds or webhooks.refused, or because the queue was full."
-)
+POLL_SECONDS: Final = 0.25
+"""Interval at which an event asks whether another node has finished its attempt at an earlier one, in seconds."""
+ERROR_ATTEMPTS: Final = 5
+"""Attempts before later events may overtake one at which the application's handler fails, as at LiveKit's server."""
+TIMEOUT_ATTEMPTS: Final = 10
+"""Attempts before later events may overtake one that gets no answer while others arrive. These attempts take minutes, so
+an overloaded receiver rarely misses them all."""
+WAITS_FOR_OTHER_NODE: Final = "an earlier event of the room has not arrived from another node or worker"
+
+DISCARDED_HELP: Final = "Events discarded because of webhooks.deadline_seconds, or because the queue was full."
 """Description of the metric for discarded events."""
 
 
@@ -33,6 +40,8 @@ ReadEvent = Callable[[int], Awaitable[bytes | None]]
 """Function that reads the event with a number from the journal, or returns None if the event has been dropped."""
 MarkDone = Callable[[tuple[str, int]], None]
 """Function that removes an event from a receiver's queue in the journal, given the receiver and the event's number."""
+AskAboutEarlier = Callable[["EventSender", str, float], Awaitable[RoomState]]
+"""Function that returns whether a sender's event, given its order key and creation time, waits for those of other senders."""
 
 
 class ReceiverUnavailable(PalaverError):
@@ -40,11 +49,15 @@ class ReceiverUnavailable(PalaverError):
 
 
 class EventRefused(PalaverError):
-    """Error for an answer that may concern only this event. After so many `attempts`, later events may overtake the event."""
+    """Error for a failure that may concern only this event. After so many `attempts`, later events may overtake the event.
 
-    def __init__(self, reason: str, attempts: int) -> None:
+    A failure that `suggests_outage` counts only if the receiver has accepted another event since the previous attempt.
+    """
+
+    def __init__(self, reason: str, attempts: int, *, suggests_outage: bool = False) -> None:
         super().__init__(reason)
         self.attempts = attempts
+        self.suggests_outage = suggests_outage
 
 
 class EventSender(ABC):
@@ -69,6 +82,8 @@ class EventSender(ABC):
         self.discarded = 0
         self.failure = ""
         """Reason why the last event did not arrive; empty after a success."""
+        self.ask_about_earlier: AskAboutEarlier | None = None
+        """Link to the senders that other nodes and workers have for the same receiver."""
         self._max_queued = settings.queue_events
         self._timeout = settings.timeout_seconds
         self._read_event = read_event
@@ -81,9 +96,18 @@ class EventSender(ABC):
     def is_failing(self) -> bool:
         return bool(self.failure)
 
-    def order_key(self, sid: str, room: str) -> str:
-        """Return the key within which events keep their order. `room` is empty for an event that belongs to no open room."""
-        return sid
+    @property
+    def has_ordered_events(self) -> bool:
+        """Whether the queue has events that have not stepped aside."""
+        return len(self.queue) > self.queue.aside_count
+
+    def state_for_later_event(self, order_key: str, created: float) -> RoomState:
+        """Return whether another sender's event has to wait for events of this sender, which may then be retried early."""
+        now = time.monotonic()
+        state = self.queue.state_for_later_event(order_key, created, now)
+        if state == "trying":
+            self._wake.set()
+        return "blocked" if state == "trying" and now < self._paused_until else state
 
     def add(self, number: int, order_key: str, created: float) -> None:
         self.queue.add(number, order_key, created)
@@ -137,14 +161,15 @@ class EventSender(ABC):
             self._note_success(number)
             return
         try:
+            if await self._postpone_behind_earlier(number):
+                return
             body = await self._read_event(number)
             failure = None if body is None else await self._send(body)
         except ReceiverUnavailable:
             self.failed += 1
             self.queue.put_back(number)
         except EventRefused as refusal:
-            is_discarded = self.queue.refused(number, time.monotonic(), time.time(), refusal.attempts)
-            self._note_failure(number, str(refusal), is_discarded)
+            self._note_refusal(number, refusal)
         except ProtocolError as error:  # the event cannot be read
             self._retry(number, str(error))
         except Exception:
@@ -158,6 +183,24 @@ class EventSender(ABC):
                 self._retry(number, failure)
             else:
                 self._note_success(number)
+
+    async def _postpone_behind_earlier(self, number: int) -> bool:
+        """Postpone an event if another sender has an earlier one of the same room. Return whether the event was postponed."""
+        if self.ask_about_earlier is None or (first := self.queue.first_in_order(number)) is None:
+            return False
+        state = await self.ask_about_earlier(self, *first)
+        if state == "blocked":
+            self.failure = WAITS_FOR_OTHER_NODE
+        if state != "clear":
+            self.queue.postpone(number, time.monotonic(), POLL_SECONDS if state == "trying" else None)
+        return state != "clear"
+
+    def _note_refusal(self, number: int, refusal: EventRefused) -> None:
+        if refusal.suggests_outage and not self.queue.fails_alone(number):
+            self._retry(number, str(refusal))
+        else:
+            has_expired = self.queue.refused(number, time.monotonic(), time.time(), refusal.attempts)
+            self._note_failure(number, str(refusal), has_expired)
 
     def _note_success(self, number: int) -> None:
         self.failure = ""

@@ -69,6 +69,17 @@ class JournalRecord(Struct, frozen=True):
     """Whether this is the room incarnation's last record at this node, because the room has closed or moved away."""
     egress_queues: tuple[str, ...] = ()
     """Queues that get this event in addition to those that get all events."""
+    order_key: str = ""
+    """Key within which events keep their order: see `order_key_of`."""
+
+
+def order_key_of(room: str, sid: str, is_about_mix: bool) -> str:
+    """Return the key within which an event keeps its order.
+
+    Applications go by a room's name, and would take a late room_finished for the end of the next meeting. The status of a
+    recording is no part of a meeting, and its handler may be slow, so it has the empty key, like a ban from all rooms.
+    """
+    return "" if is_about_mix and sid.startswith(NO_ROOM_PREFIX) else room
 
 
 class EventEncoder:
@@ -135,9 +146,8 @@ class EventEncoder:
         webhook_event.number = self.last
         self._add_state(webhook_event, read_state)
         body = msgspec.json.encode(webhook_event)
-        return JournalRecord(
-            self.last, RoomIncarnation(incarnation.sid, incarnation.room, incarnation.epoch, seq), self._wall(), body
-        )
+        current = RoomIncarnation(incarnation.sid, incarnation.room, incarnation.epoch, seq)
+        return JournalRecord(self.last, current, self._wall(), body, order_key=incarnation.room)
 
     def _add_state(self, event: WebhookEvent, read_state: Callable[[], WebhookState]) -> None:
         if self._for_livekit and event.state is None and event.event in LIVEKIT_EVENTS:
@@ -196,7 +206,8 @@ class EventEncoder:
             else:
                 setattr(webhook_event, _FIELDS[type(details)], details)
         current = RoomIncarnation(incarnation.sid, incarnation.room, incarnation.epoch, incarnation.seq)
-        return JournalRecord(self.last, current, created, msgspec.json.encode(webhook_event), ends)
+        order_key = order_key_of(observed.room, incarnation.sid, isinstance(details, Mix))
+        return JournalRecord(self.last, current, created, msgspec.json.encode(webhook_event), ends, (), order_key)
 
 
 def _random_ids(entropy: Callable[[int], bytes]) -> Iterator[str]:

@@ -15,7 +15,15 @@ from palaver.net.outgoing import RequestFailed
 from palaver.server.signature import sign, signature_headers
 from palaver.settings import WebhookSettings
 from palaver.text.shared_secrets import secret_variants
-from palaver.webhooks.delivery import MAX_CONCURRENT_REQUESTS, EventRefused, EventSender, MarkDone, ReadEvent
+from palaver.webhooks.delivery import (
+    ERROR_ATTEMPTS,
+    MAX_CONCURRENT_REQUESTS,
+    TIMEOUT_ATTEMPTS,
+    EventRefused,
+    EventSender,
+    MarkDone,
+    ReadEvent,
+)
 
 EventConverter = Callable[[bytes], Sequence[bytes]]
 """Function that converts an encoded event to the webhooks that a receiver expects for it: none, one or several."""
@@ -34,9 +42,9 @@ MAX_RETRY_AFTER_SECONDS: Final = 3_600.0
 """Upper limit for Retry-After, in seconds. A longer value is probably a mistake, and events have a deadline."""
 REFUSAL_ATTEMPTS: Final = {
     **dict.fromkeys({*range(400, 500), HTTPStatus.NOT_IMPLEMENTED} - {HTTPStatus.REQUEST_TIMEOUT, *BUSY}, 1),
-    INTERNAL_ERROR: 5,
+    INTERNAL_ERROR: ERROR_ATTEMPTS,
 }
-"""Attempts before later events may overtake a refused one, by status, as at LiveKit's server. Other statuses mean an outage."""
+"""Attempts before later events may overtake a refused one, by status, as at LiveKit's server. Others suggest an outage."""
 MAX_ACCEPTED_PARTS: Final = 1_000
 """Number of accepted webhooks that are remembered because another webhook of their event has failed. Older ones are repeated."""
 
@@ -66,7 +74,6 @@ class HttpEventSender(EventSender):
         self._url = url
         self._sign = sign
         self._convert = convert
-        self._skips_refused = settings.refused == "skip" or (settings.refused == "auto" and convert is not None)
         self._accepted_parts: deque[int] = deque(maxlen=MAX_ACCEPTED_PARTS)
         """Hashes of accepted webhooks that a retry of their event omits."""
         self._accepted_variant: int | None = None
@@ -78,11 +85,6 @@ class HttpEventSender(EventSender):
             await self._deliver_all()
         finally:
             await self._client.close()
-
-    def order_key(self, sid: str, room: str) -> str:
-        # Applications that go by a room's name would take a late room_finished for the end of the next meeting.
-        # If refused events are never skipped, one of them would block that meeting, too.
-        return room if room and self._skips_refused else sid
 
     async def _send(self, body: bytes) -> str | None:
         return await self._send_to(self._url, self._sign, body)
@@ -96,10 +98,13 @@ class HttpEventSender(EventSender):
             status, failure = await self._send_signed(url, webhook, signer(webhook))
             if not failure:
                 accepted.append(webhook)
-            elif self._skips_refused and status in REFUSAL_ATTEMPTS:
+            elif status in REFUSAL_ATTEMPTS:
                 refusal = EventRefused(failure, REFUSAL_ATTEMPTS[status])
-            else:
+            elif status in BUSY:
                 return failure
+            else:
+                refusal = EventRefused(failure, TIMEOUT_ATTEMPTS, suggests_outage=True)
+                break
         if refusal is not None:
             self._accepted_parts.extend(map(hash, accepted))
             raise refusal

@@ -10,7 +10,7 @@ import logging
 import math
 import sqlite3
 from bisect import bisect_left
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import closing
 from itertools import chain
 from pathlib import Path
@@ -22,7 +22,7 @@ from palaver.errors import StartError
 from palaver.rooms.observer import RoomIncarnation
 from palaver.storage.database import closing_on_error, open_database
 from palaver.storage.file_owner import explain_file_error
-from palaver.webhooks.event_encoder import NO_ROOM_PREFIX, JournalRecord
+from palaver.webhooks.event_encoder import NO_ROOM_PREFIX, JournalRecord, order_key_of
 
 log = logging.getLogger(__name__)
 
@@ -116,14 +116,21 @@ class Journal:
             "SELECT number, life, created FROM pending JOIN events USING (number) WHERE url = ? ORDER BY number", (url,)
         ).fetchall()
 
-    def room_of(self, sid: str) -> str:
-        """Return the name of an incarnation's room, or an empty string for the events that belong to no open room."""
+    def pending_in_order(self, url: str) -> Iterator[tuple[int, str, float]]:
+        """Yield number, order key and creation time of the events that a receiver still needs, oldest first."""
+        keys: dict[str, str] = {}
+        for number, sid, created in self.pending(url):
+            if sid not in keys or sid.startswith(NO_ROOM_PREFIX):  # the events of an incarnation have the same key
+                keys[sid] = self._order_key(number, sid)
+            yield number, keys[sid], created
+
+    def _order_key(self, number: int, sid: str) -> str:
         row = self._database.execute(
-            "SELECT json_extract(CAST(body AS TEXT), '$.room.name') FROM events "
-            "WHERE life = ? AND json_valid(CAST(body AS TEXT)) LIMIT 1",
-            (sid,),
+            "SELECT json_extract(CAST(body AS TEXT), '$.room.name'), json_type(CAST(body AS TEXT), '$.mix') "
+            "FROM events WHERE number = ? AND json_valid(CAST(body AS TEXT))",
+            (number,),
         ).fetchone()
-        return "" if row is None or sid.startswith(NO_ROOM_PREFIX) else row[0] or ""
+        return "" if row is None else order_key_of(row[0] or "", sid, row[1] == "object")
 
     def body(self, number: int) -> bytes | None:
         """Return the encoded event with this number, or None if it has been dropped."""

@@ -15,7 +15,14 @@ from palaver.links.nats.client import ConnectionEnd, require_client, stay_connec
 from palaver.observe import Metric, counters, gauges
 from palaver.settings import EventSettings, WebhookSettings
 from palaver.settings.nats import NatsServer
-from palaver.webhooks.delivery import DISCARDED_HELP, EventSender, MarkDone, ReadEvent, ReceiverUnavailable
+from palaver.webhooks.delivery import (
+    DISCARDED_HELP,
+    EventRefused,
+    EventSender,
+    MarkDone,
+    ReadEvent,
+    ReceiverUnavailable,
+)
 
 if TYPE_CHECKING:
     from nats.aio.client import Client
@@ -103,7 +110,7 @@ class NatsEventSender(EventSender):
         headers = {MESSAGE_ID: f"{header.room.sid}.{header.seq}"}
         size = _size(headers, body)
         if size > self._max_payload:  # the library checks only the body, and the server would close the connection
-            return f"the event has {size} bytes, but the max_payload of NATS is {self._max_payload}"
+            raise EventRefused(f"the event has {size} bytes, but the max_payload of NATS is {self._max_payload}", 1)
         publishing = asyncio.create_task(self._stream.publish(subject, body, headers=headers), name="event")
         try:  # The client library would wait for a reply even after the connection is lost.
             futures: set[asyncio.Future[Any]] = {publishing, ended}
@@ -117,7 +124,7 @@ class NatsEventSender(EventSender):
         if error is None or ended.done():
             raise ReceiverUnavailable  # the connection is lost, and _handle_loss logs the reason
         if _is_too_large(error):
-            return str(error)
+            raise EventRefused(str(error), 1)
         self._pause(self._advice(subject, error), time.monotonic() + RETRY_SECONDS)
         raise ReceiverUnavailable
 

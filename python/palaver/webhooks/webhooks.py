@@ -10,7 +10,6 @@ import sqlite3
 import time
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from contextlib import suppress
-from functools import cache
 from pathlib import Path
 from typing import Final, NamedTuple, TypeVar
 
@@ -35,6 +34,7 @@ from palaver.webhooks.http_delivery import EventConverter, HttpEventSender, queu
 from palaver.webhooks.journal import DeliveredEvent, Journal
 from palaver.webhooks.journal_writer import JournalWriter
 from palaver.webhooks.nats_delivery import NATS_RECEIVER, NatsEventSender
+from palaver.webhooks.shared_order import OtherNodes, SharedOrder
 
 log = logging.getLogger(__name__)
 
@@ -64,7 +64,7 @@ HELP: Final = {
     "failed_attempts": "Attempts without an answer, or with another status than 2xx.",
     "given_up": DISCARDED_HELP,
     "lost_events": "Events that could not be stored, and were lost.",
-    "oldest_seconds": "Age of the oldest event that a receiver has not accepted, in seconds. 0 if no event is waiting.",
+    "oldest_seconds": "Age of a receiver's oldest waiting event that has not stepped aside, in seconds. 0 if there is none.",
 }
 
 
@@ -83,7 +83,6 @@ _id_of: Final = msgspec.json.Decoder(_EventId).decode
 
 class _UnsentEvent(NamedTuple):
     number: int
-    order_key: str
     created: float
     delivery: EventSender
 
@@ -214,13 +213,11 @@ class WebhookService:
         """Room incarnations that were open when the node crashed, by room. Kept until it is known whether another node
         continues them."""
         self._unconfirmed: dict[str, list[_UnsentEvent]] = {}
-        """Unsent events from before a crash, by the `sid` of their room incarnation, oldest first for each receiver. They are
-        held back, because the node that took over their room may have sent them since."""
-        room_of = cache(journal.room_of)
+        """Unsent events from before a crash, and the events behind them, by order key, oldest first for each receiver. They
+        are held back, because the node that took over their room may have sent them since."""
         for delivery in self._deliveries:
-            for number, sid, created in journal.pending(delivery.receiver):
-                event = _UnsentEvent(number, delivery.order_key(sid, room_of(sid)), created, delivery)
-                self._unconfirmed.setdefault(sid, []).append(event)
+            for number, order_key, created in journal.pending_in_order(delivery.receiver):
+                self._unconfirmed.setdefault(order_key, []).append(_UnsentEvent(number, created, delivery))
         self._retention = UndeliveredEventRetainer(len(self._deliveries))
         self._egress_deliveries = {
             receiver.queue: EgressEventSender(receiver, egress_format, settings, self._read_event, self._mark_done)
@@ -249,6 +246,9 @@ class WebhookService:
             )
             for directory in left
         ]
+        self.order = SharedOrder(
+            [sender for service in (self, *self._former_workers) for sender in service._deliveries]
+        )
 
     def _signatures(self, body: bytes) -> list[str]:
         return sign_with_variants(self._settings.key, self._secret(), body)
@@ -280,7 +280,7 @@ class WebhookService:
         """Emit "room_finished" for a room that was open during a crash, unless another node continues the room."""
         if self._interrupted.pop(incarnation.room, None) is None:
             return
-        self._release_unconfirmed([incarnation.sid])
+        self._release_unconfirmed([incarnation.room])
         encoder = self._encoder
         record = encoder.record_move(incarnation) if is_continued else encoder.record_end(incarnation, "restart")
         self._journal_writer.add(record)
@@ -288,22 +288,22 @@ class WebhookService:
     async def _check_interrupted(self, is_elsewhere: IsElsewhere, sent_elsewhere: SentElsewhere) -> None:
         for incarnation in [*self._interrupted.values()]:
             if is_continued := await is_elsewhere(incarnation):
-                await self._drop_unconfirmed(incarnation.sid, await sent_elsewhere(incarnation))
+                await self._drop_unconfirmed(incarnation.room, await sent_elsewhere(incarnation))
             self._resolve_interrupted(incarnation, is_continued)
 
-    async def _drop_unconfirmed(self, sid: str, sent_ids: Collection[str]) -> None:
-        """Drop the held-back events of a room incarnation that another node has sent since the crash."""
-        for event in self._unconfirmed.get(sid, [])[:]:
+    async def _drop_unconfirmed(self, room: str, sent_ids: Collection[str]) -> None:
+        """Drop the held-back events of a room that another node has sent since the crash."""
+        for event in self._unconfirmed.get(room, [])[:]:
             body = await self._read_event(event.number)
-            if body is not None and _id_of(body).id in sent_ids and event in self._unconfirmed.get(sid, ()):
-                self._unconfirmed[sid].remove(event)
+            if body is not None and _id_of(body).id in sent_ids and event in self._unconfirmed.get(room, ()):
+                self._unconfirmed[room].remove(event)
                 self._mark_done((event.delivery.receiver, event.number))
 
-    def _release_unconfirmed(self, sids: list[str]) -> None:
-        """Queue the held-back events of these room incarnations for delivery."""
-        events = [event for sid in sids for event in self._unconfirmed.pop(sid, ())]
-        for event in sorted(events, key=lambda event: event.number):
-            event.delivery.add(event.number, event.order_key, event.created)
+    def _release_unconfirmed(self, order_keys: list[str]) -> None:
+        """Queue the held-back events with these order keys for delivery."""
+        events = [(event, key) for key in order_keys for event in self._unconfirmed.pop(key, ())]
+        for event, key in sorted(events, key=lambda pair: pair[0].number):
+            event.delivery.add(event.number, key, event.created)
 
     async def _release_unconfirmed_later(self) -> None:
         await asyncio.sleep(MAX_UNCONFIRMED_SECONDS)
@@ -343,20 +343,25 @@ class WebhookService:
         return "" if self._nats_delivery is None else self._nats_delivery.waiting_reason
 
     async def start(
-        self, is_elsewhere: IsElsewhere | None = None, sent_elsewhere: SentElsewhere = _sent_nowhere
+        self,
+        is_elsewhere: IsElsewhere | None = None,
+        sent_elsewhere: SentElsewhere = _sent_nowhere,
+        other_nodes: OtherNodes | None = None,
     ) -> None:
         """Start the deliveries.
 
         Both callbacks receive a room incarnation that was open when this node crashed. `is_elsewhere` returns whether another
         node has continued the room, once this is known. `sent_elsewhere` returns the ids of the room's events that other nodes
-        have stored.
+        have stored. With `other_nodes`, the events of a room name keep their order across nodes.
         """
-        held_back = set() if is_elsewhere is None else {incarnation.sid for incarnation in self._interrupted.values()}
-        self._release_unconfirmed([sid for sid in self._unconfirmed if sid not in held_back])
+        held_back = () if is_elsewhere is None else self._interrupted
+        self._release_unconfirmed([key for key in self._unconfirmed if key not in held_back])
         coroutines = [
             ("events", self._journal_writer.run()),
             *(("webhooks", delivery.run()) for delivery in self._senders),
         ]
+        if other_nodes is not None and self._deliveries:
+            coroutines.append(("overdue events", self.order.run(other_nodes)))
         if is_elsewhere is not None:
             coroutines.append(("interrupted rooms", self._check_interrupted(is_elsewhere, sent_elsewhere)))
             coroutines.append(("unconfirmed events", self._release_unconfirmed_later()))
@@ -376,10 +381,11 @@ class WebhookService:
             return
         began = now = time.monotonic()
         waited = last_working = 0.0
-        while (pending := [sender for sender in self._senders if sender.queue]) or self._journal_writer.is_writing:
+        writer = self._journal_writer
+        while (pending := [sender for sender in self._senders if sender.has_ordered_events]) or writer.is_writing:
             before, now = now, time.monotonic()
             waited += min(now - before, MAX_POLL_SECONDS)
-            if self._journal_writer.is_writing or not all(sender.is_failing for sender in pending):
+            if writer.is_writing or not all(sender.is_failing for sender in pending):
                 last_working = waited
             if now >= began + FLUSH_SECONDS or waited >= min(last_working + FLUSH_RETRY_SECONDS, limit_seconds()):
                 counts = {sender.receiver_name: len(sender.queue) for sender in pending}
@@ -390,7 +396,7 @@ class WebhookService:
     async def wait_for_callback(self) -> None:
         """Wait until the application's callback has all events or fails, for at most CALLBACK_WAIT_SECONDS."""
         sender, deadline = self._callback_delivery, time.monotonic() + CALLBACK_WAIT_SECONDS
-        while sender is not None and (sender.queue or self._journal_writer.is_writing):
+        while sender is not None and (sender.has_ordered_events or self._journal_writer.is_writing):
             if sender.is_failing or time.monotonic() >= deadline:
                 return
             await asyncio.sleep(FLUSH_POLL_SECONDS)
@@ -495,8 +501,10 @@ class WebhookService:
             self._events_stored = asyncio.Event()
         for delivery in self._deliveries:
             for record in records:
-                order_key = delivery.order_key(record.incarnation.sid, record.incarnation.room)
-                delivery.add(record.number, order_key, record.created)
+                if (held_back := self._unconfirmed.get(record.order_key)) is None:
+                    delivery.add(record.number, record.order_key, record.created)
+                else:
+                    held_back.append(_UnsentEvent(record.number, record.created, delivery))
         for record in records:
             for queue in record.egress_queues:
                 self._egress_deliveries[queue].add(record.number, mix_of(record.body).id, record.created)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 from typing import Any
 
@@ -13,10 +13,12 @@ import pytest
 from harness.apps.webhook_receiver import WebhookReceiver, webhook_receiver
 from harness.clients.operator import ADMIN_TOKEN
 from harness.clients.raw_client import CALL_EVENTS, join_publish_and_leave, joined_client
+from harness.livekit.server_api import two_nodes
 from harness.processes.counters import assert_metrics
 from harness.processes.node import RunningNode, running_node
 from harness.processes.settings import KEY_ID, SECRET
 from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
+from palaver.server import AsyncAdmin
 from palaver.webhooks.journal import Journal
 
 
@@ -172,6 +174,58 @@ async def test_webhook_queue_of_a_removed_worker_is_delivered_by_the_remaining_w
         async with telling(to, tmp_path) as node:
             assert [each["event"] for each in await to.wait_for_events(taken=6)] == CALL_EVENTS
             await assert_metrics(node.http, {"palaver_webhooks_sent_total": 6})
+
+
+async def test_new_meeting_follows_the_webhooks_that_a_removed_worker_has_left(tmp_path: Path) -> None:
+    async with webhook_receiver() as to:
+        to.statuses["room_finished"] = 503
+        async with telling(to, tmp_path / "node-3") as node:
+            await join_publish_and_leave(node)
+            await to.wait_for_events(refused=1)
+        async with telling(to, tmp_path) as node:
+            await join_publish_and_leave(node)
+            await to.wait_for_events(refused=len(to.refused) + 2)
+            to.statuses.clear()
+            assert [each["event"] for each in await to.wait_for_events(taken=12)] == CALL_EVENTS * 2
+
+
+@pytest.mark.parametrize("status", [503, 422])
+async def test_meeting_at_another_node_waits_for_a_receiver_that_is_down_but_not_for_a_refused_event(status) -> None:
+    async with webhook_receiver() as to, two_nodes(webhooks={"urls": (to.url,), "key": KEY_ID}) as nodes:
+        to.statuses["room_finished"] = status
+        await join_publish_and_leave(nodes[0])
+        first, second = sorted(nodes, key=lambda node: not node.node.rooms.router.ownership.is_first("room"))
+        first.node.rooms._weight = 0  # as in a drain, new rooms open at the other node
+        first.node.rooms.router.roster.set_status(weight=0)
+        await wait_until(lambda: second.node.webhooks.order._reports, "the overdue event is reported")
+        async with joined_client(second, "bob"):
+            assert "room" in second.node.plane.sessions.rooms
+            if status == 503:
+                await to.wait_for_events(refused=len(to.refused) + 1)
+                expected = ["room_finished", "room_started", "participant_joined"]
+            else:
+                await to.wait_for_events(taken=7)
+                expected = ["room_started", "participant_joined", "room_finished"]
+            to.statuses.clear()
+            assert [each["event"] for each in (await to.wait_for_events(taken=8))[5:]] == expected
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+async def test_ban_from_a_closed_room_keeps_its_place_before_the_next_meeting(tmp_path: Path, restarts: bool) -> None:
+    async with webhook_receiver() as to, AsyncExitStack() as stack:
+        node = await stack.enter_async_context(telling(to, tmp_path))
+        to.statuses["participant_banned"] = 503
+        await AsyncAdmin(node.http, ADMIN_TOKEN).ban("eve", room="room")
+        await to.wait_for_events(refused=1)
+        if restarts:
+            await stack.aclose()
+            node = await stack.enter_async_context(telling(to, tmp_path))
+        await join_publish_and_leave(node)
+        await join_publish_and_leave(node, "other")
+        await to.wait_for_events(taken=6)
+        to.statuses.clear()
+        events = [each["event"] for each in await to.wait_for_events(taken=13) if each["room"]["name"] == "room"]
+        assert events == ["participant_banned", *CALL_EVENTS]
 
 
 async def test_delivered_webhook_events_can_be_read_from_the_admin_api(tmp_path: Path) -> None:

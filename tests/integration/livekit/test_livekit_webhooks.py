@@ -99,20 +99,21 @@ def node_with_receiver(receiver, **webhooks):
 
 
 @pytest.mark.parametrize(
-    ("status", "settings"),
-    [(422, {}), pytest.param(500, {}, marks=pytest.mark.soak), (422, {"format": "palaver", "refused": "skip"})],
+    ("status", "format"), [(422, "livekit"), (422, "palaver"), pytest.param(500, "livekit", marks=pytest.mark.soak)]
 )
-async def test_receiver_that_refuses_one_webhook_gets_the_others(status, settings) -> None:
-    async with webhook_receiver() as receiver, node_with_receiver(receiver, **settings) as node:
+async def test_refused_webhook_lets_the_others_pass_and_arrives_once_it_is_accepted(status, format) -> None:
+    async with webhook_receiver() as receiver, node_with_receiver(receiver, format=format) as node:
         receiver.statuses["room_started"] = status
         await join_publish_and_leave(node)
         assert [event["event"] for event in await receiver.wait_for_events(taken=5)] == CALL_EVENTS[1:]
-        await assert_metrics(node.http, {"palaver_webhooks_given_up_total": 1, "palaver_webhooks_pending": 0})
+        receiver.statuses.clear()
+        assert (await receiver.wait_for_events(taken=6))[5]["event"] == "room_started"
+        await assert_metrics(node.http, {"palaver_webhooks_given_up_total": 0, "palaver_webhooks_pending": 0})
 
 
-@pytest.mark.parametrize(("status", "settings"), [(502, {}), (422, {"refused": "wait"}), (422, {"format": "palaver"})])
-async def test_later_webhooks_wait_unless_a_refusal_may_be_skipped(status, settings) -> None:
-    async with webhook_receiver() as receiver, node_with_receiver(receiver, **settings) as node:
+@pytest.mark.parametrize("status", [502, 503])
+async def test_later_webhooks_wait_during_an_outage(status) -> None:
+    async with webhook_receiver() as receiver, node_with_receiver(receiver) as node:
         receiver.statuses["room_started"] = status
         await join_publish_and_leave(node)
         await receiver.wait_for_events(refused=2)
@@ -120,10 +121,10 @@ async def test_later_webhooks_wait_unless_a_refusal_may_be_skipped(status, setti
         assert [event["event"] for event in await receiver.wait_for_events(taken=6)] == CALL_EVENTS
 
 
-@pytest.mark.parametrize("restarts", [False, True])
-async def test_webhooks_of_a_new_meeting_follow_those_of_the_last_one_in_its_room(tmp_path, restarts) -> None:
+@pytest.mark.parametrize(("format", "restarts"), [("palaver", False), ("palaver", True), ("livekit", True)])
+async def test_webhooks_of_a_new_meeting_follow_those_of_the_last_one_in_its_room(tmp_path, format, restarts) -> None:
     async with webhook_receiver() as receiver, AsyncExitStack() as stack:
-        webhooks = {"urls": (receiver.url,), "key": KEY_ID, "format": "livekit"}
+        webhooks = {"urls": (receiver.url,), "key": KEY_ID, "format": format}
         start = partial(running_node, webhooks=webhooks, node={"state_dir": str(tmp_path)}, media={"embedded": False})
         node = await stack.enter_async_context(start())
         receiver.statuses["room_finished"] = 503

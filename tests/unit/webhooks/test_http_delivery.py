@@ -1,6 +1,7 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 from email.utils import formatdate
 from itertools import count
 from types import SimpleNamespace
@@ -75,7 +76,8 @@ async def test_webhook_sender_picks_the_signature_variant_from_the_receivers_res
 
     deliverer._post = post  # type: ignore[method-assign]
     while left:
-        await deliverer._send(b"{}")
+        with suppress(delivery.EventRefused):
+            await deliverer._send(b"{}")
     assert seen == posted
 
 
