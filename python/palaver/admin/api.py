@@ -136,10 +136,13 @@ class RequestForwarder:
             pages = await asyncio.gather(*map(partial(self._extend_page, request, ids, limit), nodes, pages))
         answers = [own, *zip(nodes, pages, strict=True)]
         unresponsive = [node for node, page in answers if page is None]
+        running = self._nodes.other_nodes() if unresponsive else []
         if ONLY_RUNNING in call.door_arguments:
-            running = self._nodes.other_nodes()
             unresponsive = [node for node in unresponsive if node in running]
-        return merge_pages([(node, page) for node, page in answers if page is not None], unresponsive, limit, order)
+        merged = merge_pages([(node, page) for node, page in answers if page is not None], unresponsive, limit, order)
+        if unresponsive and operation.result is RoomPage:
+            merged.taken_over = not any(node in running for node in unresponsive)
+        return merged
 
     async def _ask_all(self, workers: Sequence[NodeRef], request: bytes) -> list[tuple[NodeRef, AdminResponse | None]]:
         if not workers:

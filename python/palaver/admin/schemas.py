@@ -52,9 +52,9 @@ class ParticipantQuery(PageQuery, frozen=True):
 
 
 class ListQuery(PageQuery, frozen=True):
-    cluster: Annotated[
-        bool, Meta(description="true: all nodes. false: one process. Omitted: this node's workers.")
-    ] = False
+    cluster: Annotated[bool, Meta(description="true: all nodes. false: one process. Omitted: this node's workers.")] = (
+        False
+    )
 
 
 Order = RoomOrder
@@ -194,7 +194,8 @@ class ListPage(Result, kw_only=True):
     nodes: Annotated[
         list[NodeItemCount], Meta(description="Nodes or workers that have responded, if several were asked.")
     ] = []
-    silent: Annotated[list[NodeRef], Meta(description="Nodes or workers whose items are missing.")] = []
+    silent: Annotated[list[NodeRef], Meta(description="Nodes or workers that have not responded.")] = []
+    taken_over: Annotated[bool, Meta(description="Whether other nodes have all items of the `silent` ones.")] = False
 
 
 class LockView(Result):

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import ssl
-import warnings
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Unpack, cast
 from urllib.parse import urlencode
@@ -42,7 +41,7 @@ class Admin:
         return decode_response(self._url, status, content)
 
     def rooms(self) -> list[types.RoomView]:
-        """Return the rooms of the cluster. Issue a PartialListWarning if a node does not answer."""
+        """Return the rooms of the cluster. Raise PartialListWarning if a silent node's part is missing."""
         return self._get_all_pages("rooms", "rooms", {"cluster": "true"})
 
     def participants(self, room: str | int | UUID) -> list[types.ParticipantView]:
@@ -151,7 +150,7 @@ class Admin:
     def mixes(self, **filters: Unpack[types.MixFilters]) -> list[types.Mix]:
         """Return the status of the recordings' mixes at all nodes, oldest first. Filters: `room`, `id`, `unmixed`.
 
-        Issue a PartialListWarning if a node does not answer.
+        Raise PartialListWarning if a silent node's part is missing.
         """
         return self._get_all_pages("mixes", "mixes", {"cluster": "true", **to_fields(filters)})
 
@@ -161,12 +160,13 @@ class Admin:
         while True:
             page = self.call("GET", path, **query)
             items += page[field]
-            silent |= {node["id"]: node for node in page.get("silent", ())}
+            if not page.get("takenOver"):
+                silent |= {node["id"]: node for node in page.get("silent", ())}
             if not page.get("cursor"):
                 break
             query = query | {"cursor": page["cursor"]}
         if silent:
-            warnings.warn(PartialListWarning(field, items, [*silent.values()]), stacklevel=3)
+            raise PartialListWarning(field, items, [*silent.values()])
         return items
 
     def _send(self, method: str, path: str, query: dict[str, str], body: bytes | None) -> tuple[int, bytes]:

@@ -14,19 +14,6 @@ class TokenWarning(UserWarning):
     """Warning about a call of `make_token` whose token may allow more than intended, or that has an argument without effect."""
 
 
-class PartialListWarning(UserWarning):
-    """Warning that a list of the whole cluster lacks the items of the `silent` nodes. `items` is the list that has arrived."""
-
-    def __init__(self, subject: str, items: list[Any], silent: list[NodeRef]) -> None:
-        super().__init__(subject, items, silent)
-        self.items = items
-        self.silent = silent
-
-    def __str__(self) -> str:
-        names = ", ".join(node["name"] or node["id"] for node in self.silent)
-        return f"the list lacks the {self.args[0]} of nodes that have not answered: {names}"
-
-
 class BadSignature(PalaverError):
     """Error for a token or webhook with a wrong signature, a modified body, or an expired or future validity."""
 
@@ -48,3 +35,13 @@ class AdminUnreachable(AdminError, OSError):
         self.cause = cause
         reason = getattr(cause, "reason", cause)
         AdminError.__init__(self, 0, "unreachable", f"no node answers at {url}: {reason}")
+
+
+class PartialListWarning(AdminError, UserWarning):
+    """Error for a list of the whole cluster that lacks the items of the `silent` nodes. `items` is the list that has arrived."""
+
+    def __init__(self, subject: str, items: list[Any], silent: list[NodeRef]) -> None:
+        self.items = items
+        self.silent = silent
+        names = ", ".join(node["name"] or node["id"] for node in silent)
+        super().__init__(503, "unavailable", f"the list lacks the {subject} of nodes that have not answered: {names}")

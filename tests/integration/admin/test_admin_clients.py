@@ -178,17 +178,16 @@ async def test_closed_port_and_invalid_urls_are_unreachable(client) -> None:
 
 
 @BOTH_CLIENTS
-async def test_list_follows_redirects_and_cursors_and_warns_of_silent_nodes(client) -> None:
+async def test_list_follows_redirects_and_cursors_and_fails_for_silent_nodes(client) -> None:
     silent = {"id": "1f", "name": "b"}
     async with scripted_server(
         b"HTTP/1.1 308 Moved\r\nLocation: /other\r\n\r\n",
         page(mixes=[{"id": "a"}], cursor="a", silent=[silent]),
         b'HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n9\r\n{"mixes":\r\nd\r\n[{"id":"b"}]}\r\n0\r\n\r\n',
     ) as (url, log):
-        with pytest.warns(PartialListWarning) as warned:
-            mixes = await client(url, "token").mixes()
-    assert mixes == warned[0].message.items == [{"id": "a"}, {"id": "b"}]
-    assert warned[0].message.silent == [silent]
+        with pytest.raises(PartialListWarning) as raised:
+            await client(url, "token").mixes()
+    assert (raised.value.items, raised.value.silent) == ([{"id": "a"}, {"id": "b"}], [silent])
     requests = [log.get_nowait() for _ in range(3)]
     assert requests == ["GET /v1/mixes?cluster=true", "GET /other", "GET /v1/mixes?cluster=true&cursor=a"]
 

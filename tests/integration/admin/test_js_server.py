@@ -287,14 +287,10 @@ async def test_javascript_admin_client_bans_identities_and_lifts_only_the_named_
         assert {(ban["identity"], ban.get("room")) for ban in bans} == {("alice", None), ("bob", "garden")}
 
 
-async def test_a_list_without_the_rooms_of_a_silent_node_comes_with_a_warning() -> None:
+async def test_a_list_without_the_rooms_of_a_silent_node_fails() -> None:
     async def rooms(request: web.Request) -> web.Response:
         return web.json_response({"rooms": [], "silent": [{"id": "1f", "name": "b"}]})
 
     async with serve_application(web.get("/v1/rooms", rooms)) as url:
-        questions = json.dumps([["Admin.rooms", [url, ADMIN_TOKEN]]])
-        run = await asyncio.to_thread(
-            subprocess.run, [*node_command(), RUNNER], input=questions, capture_output=True, text=True, timeout=60
-        )
-    assert json.loads(run.stdout) == [{"result": []}]
-    assert "lacks the rooms of nodes that have not answered: b" in run.stderr
+        (answer,) = await asyncio.to_thread(ask, ["Admin.rooms", [url, ADMIN_TOKEN]])
+    assert "lacks the rooms of nodes that have not answered: b" in str(answer) and "result" not in answer

@@ -85,7 +85,7 @@ async def test_rooms_command_shows_the_rooms_of_the_cluster_at_any_node(tmp_path
             people = (await asked(second, "demo"))["people"]
             assert {(each["identity"], each["node"]["name"]) for each in people} == {("alice", "a"), ("bob", "b")}
         second.process.send_signal(signal.SIGSTOP)
-        with pytest.warns(PartialListWarning, match="lacks the rooms of nodes that have not answered: b$"):
+        with pytest.raises(PartialListWarning, match="lacks the rooms of nodes that have not answered: b "):
             await AsyncAdmin(first.http, ADMIN_TOKEN).rooms()
 
 

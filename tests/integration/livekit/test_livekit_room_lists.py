@@ -11,7 +11,7 @@ import pytest
 from livekit.protocol.egress import ListEgressRequest
 from livekit.protocol.room import CreateRoomRequest, ListRoomsRequest, ListRoomsResponse
 
-from harness.clients.operator import ADMIN_SETTINGS, ask
+from harness.clients.operator import ADMIN_SETTINGS, ADMIN_TOKEN, ask
 from harness.livekit.server_api import call_api, server_token, two_nodes
 from harness.processes.cluster import kill_together, open_room_at, process_cluster
 from harness.processes.node import RunningNode
@@ -21,6 +21,7 @@ from harness.suite.waiting import poll_until
 from palaver.admin import open_rooms
 from palaver.admin.requests import AdminRequest, decode_response
 from palaver.admin.schemas import RoomPage
+from palaver.server import Admin
 from palaver.sharing import owner_requests
 
 
@@ -143,3 +144,4 @@ def test_lists_omit_the_killed_voter_of_two_machines_only_if_its_rooms_were_take
         assert code == egress_code == ("ok" if partition == "serve" else "unavailable")
         if partition == "serve":
             assert room in [listed.name for listed in ListRoomsResponse.FromString(body).rooms]
+            assert room in [listed["id"] for listed in Admin(survivor.http, ADMIN_TOKEN).rooms()]

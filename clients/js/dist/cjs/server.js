@@ -207,15 +207,17 @@ class Admin {
         for (;;) {
             const page = await this.call("GET", path, null, query);
             items.push(...page[field]);
-            for (const node of page.silent ?? [])
-                silent.add(node.name || node.id);
+            if (!page.takenOver)
+                for (const node of page.silent ?? [])
+                    silent.add(node.name || node.id);
             if (!page.cursor)
                 break;
             query = { ...query, cursor: page.cursor };
         }
-        if (silent.size)
-            console.warn(`Admin: the list lacks the ${field} of nodes that have not answered: ${[...silent].join(", ")}`);
-        return items;
+        if (!silent.size)
+            return items;
+        const message = `the list lacks the ${field} of nodes that have not answered: ${[...silent].join(", ")}`;
+        throw Object.assign(new AdminError(503, "unavailable", message), { items });
     }
 }
 exports.Admin = Admin;
