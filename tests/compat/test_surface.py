@@ -79,8 +79,6 @@ GONE = {
     "palaver.signaling.ports.Elsewhere",  # as WorkerDirectory
     "palaver.signaling.repeats.mark_of",  # rooms/answers.py tells requests apart
     "palaver.signaling.whereabouts",  # every room directory has all of its verbs
-    'webhooks.refused = "auto"',  # both of its other values restored a fault
-    "PALAVER_WEBHOOKS__REFUSED",
 }
 """Names that no page has, and whose thing does not exist any more; with all that is in them."""
 

@@ -81,9 +81,8 @@ def create_admin(node: NodeParts) -> NodeAdminService:
     handle_request: RequestHandler = lambda request, reply: reply(503, b"")  # noqa: E731
     if nodes is not None:
         node_queries = (node_api.list_operation, refusals.list_operation, *events.internal_operations)
-        if webhooks is not None:
-            node_queries += event_order_operations(webhooks.order)
-        operations = (*room_api.operations, *feature_operations, *node_queries, *internal_operations)
+        event_order = () if webhooks is None else event_order_operations(webhooks.order)
+        operations = (*room_api.operations, *feature_operations, *node_queries, *event_order, *internal_operations)
         handle_request = RequestExecutor(
             operations, room_api.notify_participants, nodes.confirm, wide_names=wide_names
         ).execute

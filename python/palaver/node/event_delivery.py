@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
+import logging
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -13,10 +17,12 @@ from palaver.admin.cluster_client import ClusterAdminClient
 from palaver.admin.operation import Operation
 from palaver.admin.requests import AdminRequest, decode_response
 from palaver.node.cluster_rooms import RoomRouterDriver
-from palaver.node.state_lock import can_lock
+from palaver.node.state_lock import StateLock, can_lock
 from palaver.protocol.egress_webhooks import signing_secret
 from palaver.rooms.observer import RoomIncarnation
 from palaver.settings import LiveSettings, Settings, Worker
+from palaver.storage.disk_threads import on_disk
+from palaver.tasks import TaskSet, cancel_and_wait
 from palaver.webhooks import WebhookService
 from palaver.webhooks.callbacks import ApplicationCallbacks
 from palaver.webhooks.egress_delivery import EgressFormat
@@ -25,6 +31,10 @@ from palaver.webhooks.schedule import RoomState
 from palaver.webhooks.shared_order import EarlierEvents, LaterEvent, OverdueRooms, SharedOrder
 from palaver.webhooks.webhooks import JOURNAL_FILE
 
+log = logging.getLogger(__name__)
+
+ADOPTION_SECONDS: Final = 0.5
+"""Interval at which a web server's worker looks for the journals of workers that have stopped, in seconds."""
 REPORT_OVERDUE: Final = "reportOverdueEvents"
 ASK_ABOUT_EARLIER: Final = "askAboutEarlierEvents"
 
@@ -128,6 +138,49 @@ def abandoned_journals(settings: Settings, worker: Worker | None) -> list[str]:
     if worker is not None and has_pending(base / JOURNAL_FILE):  # the supervisor holds the lock of this directory
         directories.append(str(base))
     return directories
+
+
+async def adopt_stopped_workers(webhooks: WebhookService, state_dir: Path) -> None:
+    """Deliver the events that other workers of a web server leave when they stop, until cancelled.
+
+    At a reload, the new workers start while the old ones still have their directories, so `abandoned_journals` finds none.
+    """
+    checked: dict[Path, int] = {}
+    deliveries = TaskSet(lambda name, error: log.error("events of a former worker cannot be sent", exc_info=error))
+    try:
+        while True:
+            await asyncio.sleep(ADOPTION_SECONDS)
+            for directory in await on_disk(state_dir, _stopped_workers, state_dir.parent, checked):
+                deliveries.start(_deliver_former(webhooks, directory, checked), "events of a former worker")
+    finally:
+        await cancel_and_wait(*deliveries)
+
+
+def _stopped_workers(base: Path, checked: dict[Path, int]) -> list[Path]:
+    """Return the directories whose journals were closed with undelivered events. `checked` has the times of known journals.
+
+    A journal with a write-ahead log is in use, or its worker has crashed. Only a starting node resolves the rooms of the latter.
+    """
+    found = []
+    for directory in _former_workers(base, 0):
+        journal = directory / JOURNAL_FILE
+        with suppress(OSError):
+            modified = journal.stat().st_mtime_ns
+            if checked.get(directory) != modified and not Path(f"{journal}-wal").exists():
+                checked[directory] = modified
+                found += [directory] * has_pending(journal)
+    return found
+
+
+async def _deliver_former(webhooks: WebhookService, directory: Path, checked: dict[Path, int]) -> None:
+    # The worker may still be stopping, or another one may have taken its directory.
+    if StateLock.of(directory).is_held or not can_lock(directory):
+        checked.pop(directory, None)
+        return
+    try:
+        await webhooks.deliver_former(await on_disk(directory, partial(webhooks.open_former, state_dir=str(directory))))
+    finally:
+        StateLock.of(directory).release(None)
 
 
 def _former_workers(base: Path, worker_count: int) -> Iterator[Path]:

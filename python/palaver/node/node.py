@@ -11,6 +11,7 @@ import time
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack, ExitStack, nullcontext
 from functools import cache
+from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from palaver.admin import AdminApi
@@ -19,7 +20,7 @@ from palaver.ledger import SqliteBanStorage
 from palaver.node.cluster_rooms import hand_over_vote
 from palaver.node.cluster_size import warn_of_two_machines
 from palaver.node.engine_switch import EngineBuild
-from palaver.node.event_delivery import start_event_delivery
+from palaver.node.event_delivery import adopt_stopped_workers, start_event_delivery
 from palaver.node.load_sampler import LoadSampler
 from palaver.node.membership import Membership
 from palaver.node.port_retries import check_gossip_port
@@ -256,6 +257,8 @@ class SignalingNode:
             parts.tasks.start(warn_of_two_machines(parts.live, self.cluster, self.rooms), "cluster size")
         if self.webhooks is not None:
             await start_event_delivery(self.webhooks, parts.admin.events, self.rooms, parts.other_nodes)
+            if (worker := parts.worker) and worker.in_web_server and (state_dir := self.settings.node.state_dir):
+                parts.tasks.start(adopt_stopped_workers(self.webhooks, Path(state_dir)), "former workers")
         parts.tasks.start(self._run_timers(LoadSampler(parts, TICK_SECONDS)), "session timers")
         parts.tasks.start(self.recorders.run(), "recorders")
         parts.tasks.start(parts.engine_switch.run(), "engine switch")

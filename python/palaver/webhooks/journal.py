@@ -88,7 +88,12 @@ class Journal:
                     self._database.execute(f"PRAGMA user_version = {VERSION}")
                 stored_urls = {url for (url,) in self._database.execute("SELECT DISTINCT url FROM pending")}
                 for url in stored_urls - set(self._queues):
-                    self._database.execute("DELETE FROM pending WHERE url = ?", (url,))
+                    count = self._database.execute("DELETE FROM pending WHERE url = ?", (url,)).rowcount
+                    log.warning(
+                        "%d undelivered events of a receiver that the settings no longer name were discarded; "
+                        "GET /v1/events still has them",
+                        count,
+                    )
         except (OSError, sqlite3.Error) as error:
             if isinstance(error, sqlite3.DatabaseError) and not isinstance(error, sqlite3.OperationalError):
                 raise StartError(

@@ -74,12 +74,18 @@ class _Report(NamedTuple):
 class SharedOrder:
     """Link between the senders of this node, which may include those of former workers, and the senders of other nodes."""
 
-    def __init__(self, senders: Sequence[EventSender]) -> None:
-        self._senders = senders
+    def __init__(self) -> None:
+        self._senders: list[EventSender] = []
         self._other_nodes: OtherNodes | None = None
         self._reports: dict[str, _Report] = {}
+
+    def add(self, senders: Sequence[EventSender]) -> None:
+        self._senders += senders
         for sender in senders:
             sender.ask_about_earlier = self._ask_all
+
+    def remove(self, senders: Sequence[EventSender]) -> None:
+        self._senders = [sender for sender in self._senders if sender not in senders]
 
     async def run(self, other_nodes: OtherNodes) -> None:
         """Report overdue events to the other nodes until cancelled."""

@@ -10,6 +10,7 @@ import sqlite3
 import time
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple, TypeVar
 
@@ -48,6 +49,7 @@ FLUSH_RETRY_SECONDS: Final = 0.75
 CALLBACK_WAIT_SECONDS: Final = 1.0
 """Maximum time that a drained node stays in its cluster for a callback that may use the admin API, in seconds."""
 FLUSH_POLL_SECONDS: Final = 0.005
+FORMER_POLL_SECONDS: Final = 1.0
 MAX_POLL_SECONDS: Final = 0.05
 """Maximum time that one poll of a flush counts as waiting, in seconds. The rest is a stall, in which nothing could be sent."""
 CLOSING_EVENTS: Final = ("track_unpublished", "recording_ended", "participant_left", "room_finished")
@@ -233,22 +235,34 @@ class WebhookService:
         self.is_shutting_down = False
         """Whether the node is closing its last rooms, whose closing events then get the reason "shutdown"."""
         self._tasks: list[asyncio.Task[None]] = []
-        self._former_workers = [
-            WebhookService(
-                settings=settings,
-                state_dir=directory,
-                node=node,
-                secret=secret,
-                events=events,
-                convert=convert,
-                callback=callback,
-                egress_format=egress_format,
-            )
-            for directory in left
-        ]
-        self.order = SharedOrder(
-            [sender for service in (self, *self._former_workers) for sender in service._deliveries]
+        self.open_former: Callable[..., WebhookService] = partial(
+            WebhookService,
+            settings=settings,
+            node=node,
+            secret=secret,
+            events=events,
+            convert=convert,
+            callback=callback,
+            egress_format=egress_format,
         )
+        """Function that opens the journal in the `state_dir` of a former worker, for `deliver_former`. It uses the disk."""
+        self._former_workers = [self.open_former(state_dir=directory) for directory in left]
+        self.order = SharedOrder()
+        for service in (self, *self._former_workers):
+            self.order.add(service._deliveries)
+
+    async def deliver_former(self, former: WebhookService) -> None:
+        """Deliver all events of a worker that has stopped while this node runs, and then close its journal."""
+        self._former_workers.append(former)
+        self.order.add(former._deliveries)
+        try:
+            await former.start()
+            while any(sender.queue for sender in former._senders):  # noqa: ASYNC110 - this may take a day
+                await asyncio.sleep(FORMER_POLL_SECONDS)
+        finally:
+            self._former_workers.remove(former)
+            self.order.remove(former._deliveries)
+            await former.close()
 
     def _signatures(self, body: bytes) -> list[str]:
         return sign_with_variants(self._settings.key, self._secret(), body)
@@ -405,7 +419,7 @@ class WebhookService:
         """End all tasks. Further events are stored by `close`, for the next start."""
         tasks, self._tasks = self._tasks, []
         await cancel_and_wait(*tasks)
-        for webhooks in self._former_workers:
+        for webhooks in [*self._former_workers]:
             await webhooks.stop_deliveries()
 
     async def close(self, is_continued: Callable[[str], bool] = lambda room: False) -> None:
@@ -417,7 +431,7 @@ class WebhookService:
             self._journal_writer.add(record)
         await self.stop_deliveries()
         await self._journal_writer.close()
-        for webhooks in self._former_workers:
+        for webhooks in [*self._former_workers]:
             await webhooks.close()
 
     async def events(self, after: int, limit: int, max_bytes: float = math.inf) -> tuple[list[tuple[int, bytes]], int]:

@@ -19,6 +19,7 @@ from harness.processes.node import RunningNode, running_node
 from harness.services.nats import NatsServer, nats_server, needs_nats
 from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.webhooks import nats_delivery
+from palaver.webhooks.delivery import EventRefused
 
 pytestmark = [needs_nats, pytest.mark.usefixtures("programs")]
 
@@ -169,7 +170,8 @@ async def test_only_the_room_event_that_exceeds_nats_max_payload_with_its_header
         await published(server, 6)
         assert await webhooks._nats_delivery._send(json.dumps(body).encode()) == ""
         body["more"] += "x"
-        assert "2001 bytes, but the max_payload" in await webhooks._nats_delivery._send(json.dumps(body).encode())
+        with pytest.raises(EventRefused, match="2001 bytes, but the max_payload"):
+            await webhooks._nats_delivery._send(json.dumps(body).encode())
         await join_publish_and_leave(node, "after")
         events = await published(server, 13)
         assert [told_of(name, events) for name in ("room", "after")] == [list(enumerate(CALL_EVENTS, start=1))] * 2

@@ -190,6 +190,17 @@ async def test_undelivered_events_of_former_workers_arrive_after_a_restart(tmp_p
 
 
 @soak
+async def test_undelivered_events_of_former_workers_arrive_after_a_reload(tmp_path):
+    settings, events = NO_MEDIA | {"node.state_dir": "state"}, tmp_path / "events/finished"
+    async with site("gunicorn", tmp_path, "--preload", workers=2, settings=settings, EVENTS=str(events)) as server:
+        async with Lessons(server):
+            pass
+        await server.reload()
+        events.parent.mkdir()  # `on_event` has failed so far
+        await wait_until(lambda: events.exists() and set(events.read_text().split()) == set(ROOMS))
+
+
+@soak
 async def test_token_is_valid_after_the_only_worker_was_killed_but_not_at_another_server(tmp_path):
     async with site("gunicorn", tmp_path, workers=1) as server, site("gunicorn", tmp_path, workers=1) as other:
         token = (await server.get("/access", user="ada", room="room"))["token"]

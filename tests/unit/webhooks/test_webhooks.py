@@ -7,13 +7,14 @@ from pathlib import Path
 
 import msgspec
 
-from harness.suite.waiting import TIMEOUT_SECONDS
-from palaver.node.event_delivery import abandoned_journals
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
+from palaver.node.event_delivery import abandoned_journals, adopt_stopped_workers
+from palaver.node.state_lock import StateLock
 from palaver.rooms.observer import RoomChangeEvent, RoomIncarnation
 from palaver.settings import EventSettings, NodeSettings, Settings, WebhookSettings, Worker, worker_settings
 from palaver.webhooks import WebhookService
 from palaver.webhooks.event_encoder import JournalRecord
-from palaver.webhooks.journal import Journal
+from palaver.webhooks.journal import Journal, has_pending
 
 
 async def told(webhooks: WebhookService) -> list[tuple[str, str, int]]:
@@ -102,6 +103,33 @@ async def test_stop_or_crash_emits_no_room_finished_webhook_for_rooms_that_anoth
     assert await told(after) == [*began, ("room_finished", "shutdown", 2), *began, ("room_finished", "restart", 2)]
     await after.close()
     await again.close()
+
+
+async def test_running_worker_of_a_web_server_delivers_the_events_of_one_that_stops(tmp_path: Path) -> None:
+    arrived: list[str] = []
+
+    async def on_event(event: dict, seconds: float) -> None:
+        arrived.append(event["event"])
+
+    new, old = (
+        WebhookService(
+            settings=WebhookSettings(),
+            state_dir=str(tmp_path / name),
+            node=name,
+            secret=lambda: "",
+            events=EventSettings(),
+            callback=on_event,
+        )
+        for name in ("node-2", "node-1")
+    )
+    await new.start()
+    adoption = asyncio.create_task(adopt_stopped_workers(new, tmp_path / "node-2"))
+    old.observe(RoomChangeEvent("room_started", "room", 1))
+    await old.close()
+    await wait_until(lambda: len(arrived) == 2 and not StateLock.of(tmp_path / "node-1").is_held)
+    assert arrived == ["room_started", "room_finished"] and not has_pending(tmp_path / "node-1/events.sqlite")
+    adoption.cancel()
+    await new.close()
 
 
 def test_each_orphaned_event_journal_is_adopted_by_one_worker(tmp_path: Path) -> None:
