@@ -13,10 +13,13 @@ from playwright.async_api import expect
 from harness.browsers.browser import BrowserClient, Participant, join_link
 from harness.browsers.meeting_page import ROOM, Meeting
 from harness.clients.operator import ADMIN_TOKEN
+from harness.clients.raw_client import connected_client
 from harness.processes.cluster import process_cluster
 from harness.suite.waiting import wait_until
 from palaver.protocol.methods.prepared import ChangeRoomSettings, PrepareRoom
 from palaver.protocol.methods.room_admin import LockRoom
+from palaver.rooms.rule_values import RoomLock
+from palaver.signaling.administration import OPERATOR
 
 FLAGS = ("--set", "http.demo=true", "--set", "gateway.origins=http://127.0.0.1:*")
 PHONE = {"viewport": {"width": 390, "height": 780}, "has_touch": True, "is_mobile": True}
@@ -229,3 +232,32 @@ async def test_an_invited_guest_enters_a_name_requests_admission_and_is_admitted
     await expect(page.locator("palaver-tile", has_text="olga")).to_be_visible()
     (anna,) = olga.room.peers.values()
     assert (anna.identity, anna.name) == (knock["identity"], "Anna <b>")
+
+
+async def test_lone_host_reloads_to_a_locked_room_with_its_chat_and_ends_the_meeting_by_leaving(
+    meeting: Meeting,
+) -> None:
+    node = await meeting.node()
+    olga = await meeting.join("olga", "p2p", role="owner", auto=False)
+    await olga.click("join")
+    await olga.wait_until_connected(1)
+    await olga.click("chat-button")
+    await olga.page.fill("#line", "Agenda")
+    await olga.page.press("#line", "Enter")
+    await expect(olga.page.locator("#messages li")).to_have_count(1)
+    sessions = node.node.plane.sessions
+    node.node.plane.administration.set_lock(sessions.rooms[ROOM], RoomLock("knock"), OPERATOR)
+
+    async def strangers_refusal() -> str | None:
+        await wait_until(lambda: not sessions.rooms, "the room has closed")
+        async with connected_client(node.url) as eve:
+            reply = await eve.ask("join", room=ROOM, token=node.token("eve"))
+        return reply.get("error", {}).get("data", {}).get("reason")
+
+    await olga.page.reload()
+    assert await strangers_refusal() == "room_locked"
+    await olga.click("join")
+    await olga.wait_until_connected(1)
+    await expect(olga.page.locator("#messages li")).to_contain_text("Agenda")
+    await olga.click("leave")
+    assert await strangers_refusal() is None

@@ -101,7 +101,7 @@ class Person:
         self.role, self.promotion, self.passes = None, None, set()
 
     def restart(self) -> None:
-        if self.role is not None or "left" in self.passes:
+        if self.role is not None:
             self.passes.add("restart")
         self.role = None
 

@@ -648,6 +648,7 @@ export interface LeaseTaken {
 }
 export interface Leave {
     reason?: string | undefined;
+    mayReturn?: boolean | undefined;
 }
 /** @deprecated Use `MediaTransportView`. */
 export interface LineView extends MediaTransportView {
