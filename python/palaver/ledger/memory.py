@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from palaver.records.bans import BanRecord
 from palaver.records.replicated_store import StoredEntry, VersionedEntry
@@ -29,8 +29,10 @@ class MemoryBanStorage:
     def erase(self, id: str) -> None:
         self._records.pop(id, None)
 
-    def purge(self, now: float) -> None:
-        self._records = {id: record for id, record in self._records.items() if not record.has_expired(now)}
+    def purge(self, now: float, ids: Collection[str] | None = None) -> None:
+        for id in [*self._records] if ids is None else ids:
+            if id in self._records and self._records[id].has_expired(now):
+                del self._records[id]
 
     def read_changes(self) -> Mapping[str, BanRecord | None]:
         return {}

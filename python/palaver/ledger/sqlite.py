@@ -14,7 +14,7 @@ import logging
 import sqlite3
 import time
 import zlib
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from itertools import chain
 from pathlib import Path
 from typing import Final
@@ -152,8 +152,6 @@ class SqliteBanStorage(SqliteDatabase):
         """
         super().__init__(path)
         self._last_read = self._data_version = 0
-        self._purged: set[str] = set()
-        """Tables from which the first load has deleted the expired records. Later loads run on the event loop, and only read."""
         with closing_on_error(self.database), closing_on_error(self.reader), self.reading():
             self._create_tables()
             self.entries = SqliteRoomSetupStore(self)
@@ -186,7 +184,7 @@ class SqliteBanStorage(SqliteDatabase):
             database.execute(f"PRAGMA user_version = {VERSION}")
 
     def load(self) -> Iterable[BanRecord]:
-        """Return the active bans and revocations. Raise StartError if a record is damaged."""
+        """Return the bans and revocations that have not been lifted. Raise StartError if a record is damaged."""
         return self._load("rulings")
 
     def lifted(self) -> Iterable[BanRecord]:
@@ -194,23 +192,13 @@ class SqliteBanStorage(SqliteDatabase):
         return self._load("lifted")
 
     def _load(self, table: str) -> list[BanRecord]:
-        now = time.time()
-        active: list[BanRecord] = []
-        expired: list[BanRecord] = []
         database = self.reader
         with self.reading():
             if table == "rulings":  # must come first, so that no concurrent change is missed
                 self._data_version = self.data_version
                 (self._last_read,) = database.execute("SELECT coalesce(max(number), 0) FROM changes").fetchone()
-            for row in database.execute(f"SELECT id, until, body, checksum FROM {table}").fetchall():
-                record = self._read(*row)
-                (expired if record.has_expired(now) else active).append(record)
-            if table not in self._purged:
-                self._purged.add(table)
-                with self.database:
-                    self.database.execute("BEGIN")  # one transaction, to wait for the disk only once
-                    self.database.executemany(f"DELETE FROM {table} WHERE id = ?", [(record.id,) for record in expired])
-        return active
+            rows = database.execute(f"SELECT id, until, body, checksum FROM {table}").fetchall()
+            return [self._read(*row) for row in rows]
 
     def record(self, records: Sequence[BanRecord]) -> None:
         self._move(records, "lifted", "rulings")
@@ -228,15 +216,16 @@ class SqliteBanStorage(SqliteDatabase):
             _execute_for(database, f"INSERT OR REPLACE INTO {target} (id, until, body, checksum) VALUES {{}}", rows)
 
     def erase(self, id: str) -> None:
-        self._delete_where("id = ?", id)
-
-    def purge(self, now: float) -> None:
-        self._delete_where("until <= ?", now)
-
-    def _delete_where(self, condition: str, value: object) -> None:
         with self.writing() as database:
             for table in TABLES:
-                database.execute(f"DELETE FROM {table} WHERE {condition}", (value,))
+                database.execute(f"DELETE FROM {table} WHERE id = ?", (id,))
+
+    def purge(self, now: float, ids: Collection[str] | None = None) -> None:
+        with self.writing() as database:
+            for table in TABLES:
+                expired = database.execute(f"SELECT id FROM {table} WHERE until <= ?", (now,)).fetchall()
+                rows = [row for row in expired if ids is None or row[0] in ids]
+                _execute_for(database, f"DELETE FROM {table} WHERE id IN ({{}})", rows)
 
     def mark_exclusive(self) -> None:
         """Stop looking for changes of other processes, which costs each join a query. The caller must be the only writer."""

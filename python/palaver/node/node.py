@@ -42,7 +42,7 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 CATCH_UP_SECONDS: Final = 0.25
-"""Interval at which a worker looks for changes in the shared file, in seconds. Its links bring them sooner."""
+"""Interval at which a node looks for other workers' changes in the shared file and for a corrected clock, in seconds."""
 QUICK_CLOSE_SECONDS: Final = 0.2
 """Timeout for closing handshakes after a drain or a second stop signal, in seconds."""
 RESTART_SECONDS: Final = 1.0
@@ -555,7 +555,7 @@ class SignalingNode:
                     plane.writes.refuse_requests(str(hang.strerror))
             with isolate("TURN"):
                 parts.turn.tick()
-            if parts.worker is not None and now >= catch_up_at:
+            if now >= catch_up_at:
                 catch_up_at = now + CATCH_UP_SECONDS
                 with isolate("ledger"):
                     plane.catch_up()

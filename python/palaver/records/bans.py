@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import heapq
 import math
+import time
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import partial, reduce
 from itertools import chain, islice, takewhile
-from typing import Final, Literal, Protocol
+from typing import Final, Literal, NamedTuple, Protocol
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -129,11 +131,17 @@ def merge_records(records: Sequence[BanRecord], now: float) -> BanRecord | None:
     return live[0] if live else None
 
 
+class _RetiredRecord(NamedTuple):
+    record: BanRecord
+    delete_at: float
+    """Monotonic time at which the record has expired, however wrong the wall clock is."""
+
+
 class BanStorage(Protocol):
     """Durable storage of bans and token revocations."""
 
     def load(self) -> Iterable[BanRecord]:
-        """Return the stored bans and revocations that have not expired."""
+        """Return the stored bans and revocations, including expired ones."""
 
     def record(self, records: Sequence[BanRecord]) -> None:
         """Write records atomically and durably, replacing those with the same id. Raise OSError on failure."""
@@ -146,13 +154,16 @@ class BanStorage(Protocol):
         """
 
     def lifted(self) -> Iterable[BanRecord]:
-        """Return the tombstones of lifted bans that would not have expired yet."""
+        """Return the stored tombstones of lifted bans."""
 
     def erase(self, id: str) -> None:
         """Delete a ban or revocation durably. Raise OSError on failure."""
 
-    def purge(self, now: float) -> None:
-        """Delete the bans and revocations that have expired at `now` (seconds since the Unix epoch). Raise OSError on failure."""
+    def purge(self, now: float, ids: Collection[str] | None = None) -> None:
+        """Delete the records that have expired at `now` (seconds since the Unix epoch), or only those among `ids`.
+
+        Raise OSError on failure.
+        """
 
     def read_changes(self) -> Mapping[str, BanRecord | None] | None:
         """Return the bans and revocations that have changed since `load` or the previous call, by id. None marks a deletion.
@@ -166,11 +177,21 @@ class BanStore(ReplicatedStore[BanRecord]):
     """Bans and token revocations in force. A change takes effect only after it is on disk, so acknowledged bans are durable.
 
     There is one record per target. Another ban can only extend that record, and the id stays. Nodes or workers that were
-    disconnected may have created several records, which are merged when read. Expired records are deleted from memory and disk.
+    disconnected may have created several records, which are merged when read.
+
+    A record may only seem expired, because the wall clock is ahead. It is therefore *retired* first: neither in force nor
+    replicated, but still stored. It is deleted once the monotonic `clock` has advanced by the record's whole duration.
     """
 
-    def __init__(self, ledger: BanStorage, settings: LiveSettings, writes: WriteQueue | None = None) -> None:
+    def __init__(
+        self,
+        ledger: BanStorage,
+        settings: LiveSettings,
+        writes: WriteQueue | None = None,
+        clock: Callable[[], float] = time.monotonic,
+    ) -> None:
         super().__init__(writes)
+        self._clock = clock
         self._ledger = ledger
         # Custom ledgers may not support tombstones.
         self._lift: Callable[[list[BanRecord]], object] = getattr(ledger, "lift", self._erase)
@@ -191,6 +212,10 @@ class BanStore(ReplicatedStore[BanRecord]):
         """Time of the lifting and id of each lifted ban, oldest first."""
         self._dated_here: set[str] = set()
         """Ids of the expiring bans that this process has made since the last step of its time."""
+        self._retired: dict[str, _RetiredRecord] = {}
+        self._retired_until = -math.inf
+        """Upper bound of the expiry times of the retired records."""
+        self._restored: dict[str, BanRecord] = {}
         self._apply(chain(ledger.load(), self._load_lifted()), is_stored=True)
 
     def __len__(self) -> int:
@@ -259,7 +284,8 @@ class BanStore(ReplicatedStore[BanRecord]):
         """Return whether another worker has written a record. The disk may lag behind this worker's memory, or be ahead."""
         if hash(stored.id) in self._unwritten and not self._is_newer(stored):
             return False
-        return stored != self.get(stored.id) and not self._is_committing(stored)
+        retired = self._retired.get(stored.id)
+        return stored != (retired.record if retired else self.get(stored.id)) and not self._is_committing(stored)
 
     def apply_replicated(
         self, records: Iterable[BanRecord], now: float, write_by: float | None = None
@@ -283,6 +309,18 @@ class BanStore(ReplicatedStore[BanRecord]):
             self._apply([ban.shift_clock(step.seconds) for ban in self.records() if ban.until and is_wrong(ban)])
             self._start_writing()
         self._dated_here.clear()
+
+    def take_restored(self, now: float) -> list[BanRecord]:
+        """Return the records that are in force again since the previous call, because the clock has been set back."""
+        if now < self._retired_until:
+            self._restore_unexpired(now)
+        restored, self._restored = self._restored, {}
+        return self._merged_in_force([*restored.values()])
+
+    def _restore_unexpired(self, now: float) -> None:
+        self._retired_until = now
+        unexpired = [record for record, _ in self._retired.values() if not record.has_expired(now)]
+        self._restored |= {record.id: record for record in self._apply(unexpired, is_stored=True)}
 
     def _is_evicted(self, record: BanRecord) -> bool:
         """Return whether a record is an unknown tombstone that is older than all those of a full table."""
@@ -335,6 +373,8 @@ class BanStore(ReplicatedStore[BanRecord]):
 
     def covering(self, identity: str, now: float) -> list[BanRecord]:
         """Return the bans and revocations in force for an identity. A shared token's identity covers all of its viewers."""
+        if now < self._retired_until:
+            self._restore_unexpired(now)
         if not self._by_identity:
             return []
         shared = shared_identities(identity)
@@ -379,6 +419,7 @@ class BanStore(ReplicatedStore[BanRecord]):
     def _replace(self, record: BanRecord) -> None:
         if (known := self.get(record.id)) is not None:
             self._unindex(known)
+        self._retired.pop(record.id, None)
         self._records[hash(record.id)] = record
         self.digests.add(digest_of(record.stamp), hash(record.id))
         if record.until is not None:
@@ -436,21 +477,38 @@ class BanStore(ReplicatedStore[BanRecord]):
                 )
 
     def sweep(self, now: float) -> None:
-        """Delete expired records, at most once per SWEEP_SECONDS unless the store is full.
+        """Retire expired records and delete retired ones, at most once per SWEEP_SECONDS unless the store is full.
 
-        Tombstones of lifted bans beyond `limits.rulings` are deleted, too, oldest first.
+        Retired records and tombstones of lifted bans beyond `limits.rulings` each are deleted, too, oldest first.
         """
         limit = self._settings.limits.rulings
         if not self._begin_sweep(now, is_urgent=len(self._active) >= limit):
             return
-        expired = self._remove(id for _, id in takewhile(lambda end: end[0] <= now, self._by_expiry))
+        self.retire_expired(now)
+        expired = self._drop_retired(limit)
         excess = self._remove(id for _, id in islice(self._oldest_lifted, max(0, self._excess_tombstones)))
         self._report_evictions(LIFTED_BAN_KIND, (_lifting_key(record)[0] for record in excess), now)
         if expired or excess:
-            self._erase_in_background(partial(self._purge, now, excess))
+            self._erase_in_background(partial(self._purge, now, expired, excess))
 
-    def _purge(self, now: float, tombstones: list[BanRecord]) -> Change[None]:
-        yield partial(self._ledger.purge, now)
+    def retire_expired(self, now: float) -> None:
+        for until, id in [*takewhile(lambda end: end[0] <= now, self._by_expiry)]:
+            (record,) = self._remove([id])
+            self._retired[id] = _RetiredRecord(record, self._clock() + until - record.ahead - record.made_at)
+            self._retired_until = max(self._retired_until, until)
+
+    def _drop_retired(self, limit: int) -> set[str]:
+        """Forget the retired records that have certainly expired or are beyond `limit`, and return their ids."""
+        now = self._clock()
+        dropped = {id for id, retired in self._retired.items() if retired.delete_at <= now}
+        ends = ((record.until or 0.0, id) for id, (record, _) in self._retired.items() if id not in dropped)
+        dropped |= {id for _, id in heapq.nsmallest(len(self._retired) - len(dropped) - limit, ends)}
+        for id in dropped:
+            del self._retired[id]
+        return dropped
+
+    def _purge(self, now: float, expired: set[str], tombstones: list[BanRecord]) -> Change[None]:
+        yield partial(self._ledger.purge, now, expired)
         yield partial(self._erase, [record for record in tombstones if self.get(record.id) is None])
 
     def _erase(self, records: Iterable[BanRecord]) -> None:

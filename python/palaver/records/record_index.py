@@ -158,3 +158,30 @@ class EntryIndex:
 
     def _select(self, *fields: str) -> Iterator[tuple[Any, ...]]:
         return zip(*(self._table.column(EntrySummary._fields.index(field)) for field in fields), strict=True)
+
+
+class RetiredRows:
+    """Rows of one kind's purged entries that stay on disk, because the wall clock that has ended their lifetime may be ahead."""
+
+    def __init__(self) -> None:
+        self._index = EntryIndex()
+        """Summaries in which `ended_at` is the end of the lifetime, and `purge_at` is a monotonic time."""
+
+    def __bool__(self) -> bool:
+        return self._index.ended > 0
+
+    def add(self, summary: EntrySummary, delete_at: float) -> None:
+        self._index.add(summary._replace(ended_at=summary.purge_at, purge_at=delete_at))
+
+    def take(self, key_hash: int) -> int:
+        """Remove an entry and return its row, or return 0."""
+        return self._index.pop(key_hash).row if self._index.get(key_hash) else 0
+
+    def take_unexpired(self, now: float) -> list[int]:
+        """Remove and return the rows whose lifetime is not over at this Unix time."""
+        return [*map(self.take, self._index.find_ended_after(now))]
+
+    def take_deletable(self, monotonic: float, limit: int) -> list[int]:
+        """Remove and return the rows whose time of deletion has come, and the oldest ones beyond `limit`."""
+        due = [*map(self.take, self._index.find_outlived(monotonic))]
+        return [*due, *map(self.take, self._index.find_excess(limit))]

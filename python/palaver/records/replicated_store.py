@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import math
+import time
 from abc import ABC, abstractmethod
 from collections import Counter, defaultdict
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
@@ -17,7 +18,7 @@ from msgspec.structs import replace
 
 from palaver.protocol.errors import ExceededLimit, ProtocolError
 from palaver.records.cluster_clock import MAX_CLOCK_SKEW_SECONDS
-from palaver.records.record_index import EntryIndex, EntrySummary, RecordDigests, digest_of
+from palaver.records.record_index import EntryIndex, EntrySummary, RecordDigests, RetiredRows, digest_of
 from palaver.records.record_kinds import kind_named
 from palaver.records.write_queue import Change, Write, WriteQueue
 from palaver.rooms.session_manager import SortedKeys
@@ -295,6 +296,9 @@ class ReplicatedEntryStore(ReplicatedStore[VersionedEntry]):
 
     Local changes are written to disk before they take effect, except with `write_behind`. Of an entry that has ended and is
     on disk, only a summary stays in memory. The store learns the numbers of all rows, also of its own, in `catch_up`.
+
+    A lifetime may only seem over, because the wall clock is ahead. The row of a purged entry is therefore *retired* first, and
+    deleted once the monotonic `clock` has advanced by the whole time for which the entry mattered.
     """
 
     def __init__(
@@ -303,18 +307,20 @@ class ReplicatedEntryStore(ReplicatedStore[VersionedEntry]):
         settings: LiveSettings,
         wall: Callable[[], float],
         writes: WriteQueue | None = None,
+        clock: Callable[[], float] = time.monotonic,
     ) -> None:
         """Load the entries from `disk`. If `disk` is None, `put` fails. `wall()` returns seconds since the Unix epoch."""
         super().__init__(writes)
         self._disk = disk
         self._settings = settings
-        self._wall = wall
+        self._wall, self._clock = wall, clock
         self._subscribers: dict[str, list[Callable[[VersionedEntry], object]]] = {}
         self._ids: dict[str, SortedKeys[str]] = {}
         """Ids of active entries by kind."""
         self._ends: SortedKeys[tuple[float, int]] = SortedKeys()
         """Expiry times and key hashes of active entries."""
         self._indexes: defaultdict[str, EntryIndex] = defaultdict(EntryIndex)
+        self._retired: dict[str, RetiredRows] = {}
         self._expired_at = wall()
         self._last_row = 0
         self._committing_rows: list[StoredEntry] = []
@@ -344,10 +350,12 @@ class ReplicatedEntryStore(ReplicatedStore[VersionedEntry]):
 
         Only an ended entry is read from the disk, not an active or unknown one.
         """
+        self._notice_correction()
         return self._load(kind, hash((kind, id))) if kind in self._indexes else None
 
     def version_of(self, kind: str, id: str) -> float:
         """Return the version of an entry with the precision of a float, or 0, without reading the disk."""
+        self._notice_correction()
         summary = self._summary(kind, hash((kind, id))) if kind in self._indexes else None
         return 0 if summary is None else summary.version
 
@@ -518,6 +526,8 @@ class ReplicatedEntryStore(ReplicatedStore[VersionedEntry]):
         self._add(entry, key_hash, row)
 
     def _add(self, entry: VersionedEntry, key_hash: int, row: int) -> None:
+        if (retired := self._retired.get(entry.kind)) and (old_row := retired.take(key_hash)):
+            (self._outdated_rows if row else self._replaced_rows.setdefault(key_hash, [])).append(old_row)
         is_active, digest = entry.is_active(self._wall()), digest_of(entry.stamp)
         ended_at = math.inf if is_active else entry.ended_at
         summary = EntrySummary(key_hash, digest, entry.version, ended_at, _purge_time(entry), row)
@@ -543,6 +553,15 @@ class ReplicatedEntryStore(ReplicatedStore[VersionedEntry]):
             for key_hash in index.find_ended_after(now):
                 if (entry := self._load(kind, key_hash)) is not None:
                     self._add(entry, key_hash, self._remove(kind, key_hash).row)
+        for retired in self._retired.values():
+            for row in retired.take_unexpired(now):
+                if self._disk is not None and (entry := self._disk.read(row)) is not None:
+                    self._add(entry, hash(entry.key), row)
+
+    def _notice_correction(self) -> None:
+        """Restore retired entries if the clock has been set back."""
+        if self._retired and (now := self._wall()) < self._expired_at - MAX_CLOCK_SKEW_SECONDS:
+            self._expire(now)
 
     def _expire(self, now: float) -> None:
         if now < self._expired_at - MAX_CLOCK_SKEW_SECONDS:
@@ -565,18 +584,30 @@ class ReplicatedEntryStore(ReplicatedStore[VersionedEntry]):
         if not self._begin_sweep(now, is_urgent=max([outdated, *excesses]) >= MAX_EXCESS_ENTRIES):
             return
         for kind, limit in limits.items():
-            self._purge(kind, self._indexes[kind].find_outlived(self._swept_at))
+            self._retire(kind, self._indexes[kind].find_outlived(self._swept_at), limit)
             evicted = self._purge(kind, self._indexes[kind].find_excess(limit))
             self._report_evictions(kind, (summary.ended_at for summary in evicted), now)
         self._outdated_at_sweep = len(self._outdated_rows)
         if self._outdated_rows and self._disk is not None:
             self._erase_in_background(partial(self._erase_outdated, self._disk))
 
-    def _purge(self, kind: str, key_hashes: list[int]) -> list[EntrySummary]:
+    def _retire(self, kind: str, key_hashes: list[int], limit: int) -> None:
+        """Purge entries but keep their rows, and give up the retired rows that are due or beyond `limit`."""
+        retired, now = self._retired.pop(kind, None) or RetiredRows(), self._clock()
+        for summary in self._purge(kind, key_hashes, keeps_rows=True):
+            if summary.row:
+                retired.add(summary, now + _lifespan(summary, kind))
+        self._outdated_rows += retired.take_deletable(now, limit)
+        if retired:
+            self._retired[kind] = retired
+
+    def _purge(self, kind: str, key_hashes: list[int], *, keeps_rows: bool = False) -> list[EntrySummary]:
         purged = [self._remove(kind, key_hash) for key_hash in key_hashes]
         for summary in purged:
             self._cancel_write(summary.key_hash)
-            self._outdated_rows += filter(None, [summary.row, *self._replaced_rows.pop(summary.key_hash, ())])
+            self._outdated_rows += self._replaced_rows.pop(summary.key_hash, ())
+            if summary.row and not keeps_rows:
+                self._outdated_rows.append(summary.row)
         return purged
 
     def _erase_outdated(self, disk: RoomSetupStore) -> Change[None]:
@@ -595,6 +626,12 @@ def _version_at(now: float, lowest: int) -> int:
     era, milliseconds = divmod(lowest, ERA)
     is_from_future = milliseconds / 1000 > now + MAX_CLOCK_SKEW_SECONDS
     return min(era + is_from_future, MAX_ERA) * ERA + round(now * 1000)
+
+
+def _lifespan(summary: EntrySummary, kind: str) -> float:
+    """Return the seconds from an entry's last write to the end of its lifetime. Only the lifetime, if its version has no date."""
+    era, milliseconds = divmod(summary.version, ERA)
+    return max(kind_named(kind).lifetime, summary.purge_at - milliseconds / 1000 if era <= MAX_ERA else 0.0)
 
 
 def _purge_time(entry: VersionedEntry) -> float:

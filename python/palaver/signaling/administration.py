@@ -377,9 +377,10 @@ class ModerationService:
     def catch_up(self) -> None:
         """Load the bans and revocations that the node's other worker processes have stored, and remove the affected participants.
 
-        Participants of the same or a higher rank than the ban's author stay, but cannot join again.
+        So do the bans that hold again after a correction of the clock. Participants of the same or a higher rank than the ban's
+        author stay, but cannot join again.
         """
-        self._enforce(self.ban_store.catch_up())
+        self._enforce(self.ban_store.catch_up() + self.ban_store.take_restored(self.wall()))
 
     def apply_replicated(self, records: Iterable[BanRecord], sent_at: float, write_by: float | None = None) -> None:
         """Apply bans and revocations from another node of the cluster, and remove the affected participants.

@@ -146,8 +146,9 @@ class SignalingPlane:
         server = self.server = {"node": node, "region": settings.node.region, "version": version}
         self.admission = AdmissionController(live)
         self.writes = WriteQueue(disk_writer)
-        self.rulings = BanStore(ledger, live, self.writes)
-        self.register = ReplicatedEntryStore(getattr(ledger, "entries", None), live, wall, self.writes)
+        self.rulings = BanStore(ledger, live, self.writes, clock)
+        self.rulings.retire_expired(wall())
+        self.register = ReplicatedEntryStore(getattr(ledger, "entries", None), live, wall, self.writes, clock)
         self.ends = SessionEnds(self.register, wall)
         self.sessions.record_end, self.sessions.record_closed = self.ends.record, self.ends.record_closed
         self.invitations = Invitations(

@@ -13,6 +13,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from harness.processes.settings import node_settings
+from harness.simulation.clock import Clock
 from harness.simulation.ledger import DirectBanStore
 from harness.simulation.plane import Client, Refusal, Stage
 from palaver.ledger import MemoryBanStorage, SqliteBanStorage
@@ -89,20 +90,29 @@ def test_bans_of_different_rooms_and_identities_are_independent(ledger: MemoryBa
     rulings.check_ban("bob", "elsewhere", NOW)
 
 
-def test_expired_bans_are_purged_from_storage(ledger: MemoryBanStorage | SqliteBanStorage) -> None:
-    soon = 4e9
-    rulings = rulings_of(ledger)
-    rulings.add([ban(f"b{n}", soon + n, identity=f"i{n}") for n in range(50)])
-    rulings.add([ban("last", None, at=soon + 100)])
-    assert len(rulings) == 1
-    assert [each.id for each in ledger.load()] == ["last"]
+def test_expired_bans_are_deleted_when_their_duration_has_passed_on_the_monotonic_clock(
+    ledger: MemoryBanStorage | SqliteBanStorage,
+) -> None:
+    uptime = Clock(0.0)
+    rulings = DirectBanStore(ledger, LiveSettings(node_settings()), clock=uptime)
+    rulings.add([ban("long", NOW + 900), ban("short", NOW + 60, identity="carol", at=NOW - 240)])
+    for uptime.now, stored in ((0, {"long", "short"}), (300, {"long"}), (900, set())):
+        rulings.sweep(NOW + 900 + uptime.now)
+        assert (len(rulings), {each.id for each in ledger.load()}) == (0, stored)
+
+
+def test_only_the_latest_expired_bans_stay_stored(ledger: MemoryBanStorage | SqliteBanStorage) -> None:
+    rulings = rulings_of(ledger, rulings=2, rulings_per_room=2)
+    for number in range(9):
+        rulings.add([ban(f"b{number}", NOW + 600 * number + 300, at=NOW + 600 * number)])
+    assert {each.id for each in ledger.load()} == {"b6", "b7", "b8"}
 
 
 def test_ban_after_an_expired_ban_gets_a_new_record(ledger: MemoryBanStorage | SqliteBanStorage) -> None:
     rulings = rulings_of(ledger)
     rulings.add([ban("b1", 4e9)])
     assert rulings.add([ban("b2", 4e9 + 60, at=4e9 + 1)])[0].id == "b2"
-    assert [each.id for each in ledger.load()] == ["b2"]
+    assert [each.id for each in rulings.records()] == ["b2"]
 
 
 def test_ban_count_is_limited_and_excludes_expired_bans(ledger: MemoryBanStorage | SqliteBanStorage) -> None:
@@ -138,7 +148,7 @@ def test_lifted_ban_keeps_a_tombstone_until_its_original_expiry(
     assert [each.id for each in ledger.lifted()] == ["b1", "c0", "c1", "c2", "c3"]
     assert rulings_of(ledger).apply_replicated(held, NOW) == []
     rulings.sweep(4e9)
-    assert [each.id for each in ledger.lifted()] == ["c1", "c2", "c3"], "as many as there may be rulings"
+    assert [each.id for each in rulings.records()] == ["c1", "c2", "c3"], "as many as there may be rulings"
 
 
 def test_ban_file_stays_readable_by_an_earlier_release(tmp_path: Path) -> None:
@@ -347,13 +357,14 @@ def test_global_ban_or_revocation_is_forbidden_if_the_target_has_a_higher_role_e
     assert there.closed is None
 
 
-def test_expired_bans_are_purged_in_one_transaction_at_startup(tmp_path: Path) -> None:
+def test_expired_bans_are_purged_in_one_transaction(tmp_path: Path) -> None:
     """A transaction for each would wait for the disk as often, and write some pages again each time."""
     path = tmp_path / "rulings.sqlite"
     ledger = SqliteBanStorage(path)
     ledger.record([ban(f"b{number}", NOW, identity=f"i{number}") for number in range(500)])
     ledger.close()
     ledger = SqliteBanStorage(path)
+    ledger.purge(NOW, {f"b{number}" for number in range(500)})
     assert list(ledger.load()) == []
     assert path.with_name("rulings.sqlite-wal").stat().st_size < 1 << 20
     ledger.close()

@@ -33,7 +33,7 @@ def clock() -> Clock:
 
 
 def register_of(ledger: Ledger, clock: Clock, **limits: int) -> ReplicatedEntryStore:
-    return DirectEntryStore(ledger.entries, LiveSettings(node_settings(limits=limits)), clock)
+    return DirectEntryStore(ledger.entries, LiveSettings(node_settings(limits=limits)), clock, clock=clock)
 
 
 def ids(register: ReplicatedEntryStore, after: str = "", kind: str = "room") -> list[str]:
@@ -92,7 +92,20 @@ def test_replicated_store_keeps_an_expired_entry_for_a_day_after_its_latest_expi
     clock.now += SWEEP_SECONDS
     register.sweep()
     assert register.get("room", "a") is None
-    assert register_of(ledger, clock).get("room", "a") is None
+    clock.now += DAY + SWEEP_SECONDS  # the row stays for as long as it mattered after its last write
+    register.sweep()
+    clock.now += 3600
+    register.sweep()
+    assert list(ledger.entries.load()) == []
+
+
+def test_replicated_store_keeps_only_the_latest_rows_of_outlived_entries(ledger: Ledger, clock: Clock) -> None:
+    register = DirectEntryStore(ledger.entries, LiveSettings(node_settings(limits={"prepared": 2})), clock)
+    for number in range(9):
+        register.put("room", str(number), b"", until=clock.now + 60)
+        clock.now += 2 * DAY
+    register.sweep()
+    assert {entry.id for _, entry in ledger.entries.load()} == {"7", "8"}
 
 
 def test_replicated_store_bounds_the_number_of_its_tombstones(clock: Clock) -> None:
