@@ -77,7 +77,8 @@ service:
   # Annotations for the load balancer of a cloud provider.
   annotations: {}
 
-# Networks whose X-Forwarded-For header is trusted. The default is all private networks, because only the ingress connects from there.
+# Networks whose X-Forwarded-For header is trusted. The default is all private networks, which include every pod, so it requires
+# networkPolicy.clients. If your network plugin does not enforce policies, list only the addresses of your proxies.
 trustedProxies: [10.0.0.0/8, 172.16.0.0/12, 192.168.0.0/16, "fc00::/7"]
 
 # Volumes in which nodes store their identity, bans and undelivered webhooks.
@@ -130,7 +131,8 @@ maxUnavailable: 1
 networkPolicy:
   # Whether the chart creates the policy. Without one, every pod can connect to every port.
   enabled: true
-  # Clients and proxies that may connect, as peers of a NetworkPolicy. The default allows all.
+  # Clients and proxies that may connect, as peers of a NetworkPolicy. Empty allows all, and requires other trustedProxies. For an
+  # ingress controller: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: ingress-nginx}}}]
   clients: []
   # Nodes of other releases in the same cluster, which may use the gossip ports, such as [{ipBlock: {cidr: 10.8.0.0/14}}].
   nodes: []

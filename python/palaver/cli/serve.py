@@ -74,7 +74,13 @@ def serve(
     from msgspec.structs import replace
 
     from palaver import settings as sources
-    from palaver.cli.service_manager import inherited_sockets, open_sockets, warn_of_unused_port, with_socket_address
+    from palaver.cli.service_manager import (
+        inherited_sockets,
+        open_sockets,
+        warn_of_unused_host,
+        warn_of_unused_port,
+        with_socket_address,
+    )
     from palaver.cli.workers import SupervisorPipe, end_with_supervisor, parse_worker, receive_invitation, supervise
     from palaver.gossip.identity import node_name
     from palaver.settings.domain import read_or_create_secret
@@ -116,14 +122,17 @@ def serve(
         directory = find_state_dir(state_dir, settings)
         settings = replace(settings, node=replace(settings.node, state_dir=str(directory)))
         settings = replace(settings, node=replace(settings.node, name=node_name(settings)))
-        settings = with_socket_address(listeners, settings)
+        has_host = bool(listeners) and "gateway.host" in given_values(config, flags, os.environ)
+        settings = with_socket_address(listeners, settings, has_host=has_host)
         return settings if this_worker is None else sources.worker_settings(settings, this_worker)
 
     settings = load_settings()
     if this_worker is None and not listeners:  # a restart would lose the sockets of systemd
         ensure_consensus(settings.cluster)
     if listeners and this_worker is None:
-        warn_of_unused_port(listeners, given_values(config, flags, os.environ).get("gateway.port", 0))
+        given = given_values(config, flags, os.environ)
+        warn_of_unused_host(listeners, given.get("gateway.host"))
+        warn_of_unused_port(listeners, given.get("gateway.port", 0))
     public_url = settings.node.domain and settings.gateway.url
     if not json and has_auto_workers(config, os.environ, flags):
         print_error(f"palaver: gateway.workers is auto, which is {settings.gateway.workers} on this machine")

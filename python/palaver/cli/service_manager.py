@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Final
 from msgspec.structs import replace
 
 from palaver.errors import StartError
+from palaver.net.listening import listens_everywhere
 
 if TYPE_CHECKING:
     from palaver.node import SignalingNode
@@ -117,11 +118,28 @@ def open_sockets(descriptors: Iterable[int]) -> list[socket.socket]:
     return sockets
 
 
-def with_socket_address(sockets: Sequence[socket.socket], settings: Settings) -> Settings:
-    """Return the settings with gateway.host set to the address of the first inherited socket, if there is one."""
-    if not sockets:
+def with_socket_address(sockets: Sequence[socket.socket], settings: Settings, *, has_host: bool) -> Settings:
+    """Return the settings with gateway.host set to the address of the first inherited socket, if there is one.
+
+    If the operator `has_host` set and a socket listens at all addresses, the setting stays, and limits that socket.
+    """
+    if not sockets or (has_host and any(map(listens_everywhere, sockets))):
         return settings
     return replace(settings, gateway=replace(settings.gateway, host=sockets[0].getsockname()[0]))
+
+
+def warn_of_unused_host(sockets: Sequence[socket.socket], host: str | None) -> None:
+    """Print a warning if the operator has set gateway.host to a `host` at which none of the inherited sockets listens."""
+    if host is None or any(map(listens_everywhere, sockets)):
+        return
+    addresses = [listener.getsockname()[0] for listener in sockets]
+    with suppress(OSError):
+        if any(entry[4][0] in addresses for entry in socket.getaddrinfo(host, 0)):
+            return
+    sys.stderr.write(
+        f"palaver: gateway.host ({host}) has no effect, because the service manager listens at {addresses[0]} for this "
+        "node: change ListenStream in palaver.socket\n"
+    )
 
 
 def warn_of_unused_port(sockets: Sequence[socket.socket], port: int) -> None:

@@ -244,7 +244,7 @@ class ClientGateway:
         """Start listening, by default at the address in the settings. Raises StartError if the address is unavailable.
 
         With `shared` or `own_port`, other processes share the port. This process alone listens at `own_port`. `listeners` are
-        sockets that already listen and replace host and port. The gateway closes them.
+        sockets that already listen, and `host` limits those at all addresses. The gateway closes them.
         """
         if self._address is not None:
             raise RuntimeError("the gateway is started already")
@@ -261,7 +261,9 @@ class ClientGateway:
                 await self._acceptor.listen(host, own_port, shared=True)
                 failing_port = port
             if listeners:
-                self._address = self._acceptor.accept_from(listeners)
+                is_restricted = await self._acceptor.restrict(listeners, host)
+                bound_host, bound_port = self._acceptor.accept_from(listeners)
+                self._address = host if is_restricted else bound_host, bound_port
             else:
                 self._address = await self._acceptor.listen(host, port, shared=shared or own_port is not None)
         except OSError as error:

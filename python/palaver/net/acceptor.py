@@ -13,7 +13,7 @@ from collections.abc import Callable, Sequence
 from typing import Any, Final
 
 from palaver.forks import parent_only
-from palaver.net.listening import Address, listen
+from palaver.net.listening import ANY_IPV4, Address, listen, listens_everywhere
 
 _log = logging.getLogger("palaver.gateway")
 
@@ -138,6 +138,8 @@ class Acceptor:
         self._listeners: list[socket.socket] = []
         self._retry_timer: asyncio.TimerHandle | None = None
         self._is_held = False
+        self._hosts: set[str] = set()
+        """Local addresses to which `restrict` has limited the listeners. Empty: no limit."""
         self.pauses = 0
         """Number of times that accepting was paused."""
         self.pace = AcceptPace()
@@ -169,6 +171,17 @@ class Acceptor:
                 self._loop.add_reader(listener, self._accept, listener)
         bound = listeners[0].getsockname()
         return bound[0], bound[1]
+
+    async def restrict(self, listeners: Sequence[socket.socket], host: str) -> bool:
+        """Serve only clients that connect to `host`, if inherited listeners are bound more widely. Return whether they are.
+
+        Raises OSError if the host has no address.
+        """
+        if wide := {listener.getsockname()[0] for listener in listeners if listens_everywhere(listener)}:
+            addresses = await asyncio.get_running_loop().getaddrinfo(host, 0, flags=socket.AI_PASSIVE)
+            hosts = {str(entry[4][0]) for entry in addresses}
+            self._hosts = set() if "::" in hosts or wide <= hosts else hosts
+        return bool(self._hosts)
 
     def hold(self) -> None:
         """Leave connections in the backlog until `release`. Must be called before the acceptor listens."""
@@ -205,7 +218,7 @@ class Acceptor:
         if self._needs_short_turns():
             allowed = MIN_ACCEPTS_PER_TURN
         try:
-            outcome = self._accept_batch(listener, (allowed, ceiling, self.pace.is_behind))
+            outcome = None if self._hosts else self._accept_batch(listener, (allowed, ceiling, self.pace.is_behind))
             accepted, is_empty = outcome or self._accept_each(listener, allowed, ceiling)
         except OSError as error:
             if error.errno not in _EXHAUSTED:
@@ -229,7 +242,7 @@ class Acceptor:
             except (BlockingIOError, InterruptedError, ConnectionAbortedError):
                 return accepted, True
             client = kind(family, socket.SOCK_STREAM, 0, fileno=descriptor)
-            if self._finish_at_once(client):
+            if self._is_at_other_host(client) or self._finish_at_once(client):
                 client.close()
                 continue
             accepted += 1
@@ -237,6 +250,12 @@ class Acceptor:
             if descriptor >= ceiling:
                 raise OSError(errno.EMFILE, "only reserved file descriptors are free")
         return accepted, False
+
+    def _is_at_other_host(self, client: socket.socket) -> bool:
+        if not self._hosts:
+            return False
+        local = client.getsockname()[0].removeprefix("::ffff:")
+        return local not in self._hosts and (":" in local or ANY_IPV4 not in self._hosts)
 
     def _finish_at_once(self, client: socket.socket) -> bool:
         """Return whether a new connection needs no further work. It is then closed, and does not count against the pace."""

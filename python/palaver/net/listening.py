@@ -33,6 +33,10 @@ ANY_IPV4: Final = "0.0.0.0"  # noqa: S104 - the media and TURN ports are public
 Address = tuple[Any, ...]
 
 
+def listens_everywhere(listener: socket.socket) -> bool:
+    return listener.getsockname()[0] in (ANY_IPV4, "::")
+
+
 async def listen(host: str, port: int, *, backlog: int = BACKLOG, shared: bool = False) -> list[socket.socket]:
     """Listen at every address of the host. Raises OSError and closes all sockets if one of them fails.
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import shlex
 import subprocess
 import sys
@@ -19,7 +20,7 @@ from typing import Any
 from harness.deployment.machine import SOURCE_TREE_INSTALLER, Machine, running_machine
 from harness.networks.host_network import HostNetwork
 from harness.networks.namespaces import machine_network
-from harness.programs.manual import code_blocks
+from harness.programs.manual import ROOT, code_blocks
 from harness.services.object_store import ACCESS_KEY, BUCKET, SECRET_KEY, ObjectStore
 from harness.suite.waiting import TIMEOUT_SECONDS
 
@@ -67,6 +68,11 @@ class Installation:
         return json.loads(await self.machine.run(f"curl -sS -H {authorization} -X {method} {data} {url}"))
 
 
+def drop_ins() -> list[str]:
+    """Return the manual's commands that open the service's port to other machines, and that share the certificate's files."""
+    return re.findall(r"(?:^ {6}\S.*\n)+", (ROOT / "docs/deploying.md").read_text(), re.MULTILINE)[:2]
+
+
 def download_packages(wheel: Path, folder: Path) -> None:
     """Put a wheel and freshly resolved dependencies for the system's Python into a folder, because a machine has no internet."""
     pip = (sys.executable, "-m", "pip", "--python", "/usr/bin/python3")
@@ -99,6 +105,7 @@ async def running_installation(directory: Path) -> AsyncIterator[Installation]:
         (install,) = code_blocks("docs/deploying.md", "sh", "As a service")
         await machine.run(f"cd /clone; cp /packages/palaver_rtc-*.whl .\n{install}", seconds=INSTALL_SECONDS)
         await machine.run(f"/opt/palaver/bin/pip install 'palaver-rtc[{EXTRAS}]'", seconds=INSTALL_SECONDS)
+        await machine.run(drop_ins()[0])
         await machine.run(f"echo {SECRET_KEY} > /etc/palaver/secrets/recording.s3_secret")
         stack.enter_context(network.inside(OUTSIDE))
         store = stack.enter_context(ObjectStore(directory / "store", network.address(OUTSIDE)).running())

@@ -38,7 +38,7 @@ class PodTemplate:
 
     def upgrade(self, **values: Any) -> None:
         """Render the chart for the pods that start from now on."""
-        self.objects = render({"host": "call.example.org", **values})
+        self.objects = render({"host": "call.example.org", "trustedProxies": ["10.0.0.0/8"], **values})
         self.pod = self.objects["StatefulSet", NAME]["spec"]["template"]["spec"]
         (self.container,) = self.pod["containers"]
         self._store("settings", self.objects["ConfigMap", NAME]["data"])

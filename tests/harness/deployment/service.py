@@ -41,7 +41,7 @@ class Unit(configparser.RawConfigParser):
 class ServiceManagerStub:
     """Replacement for systemd. It owns the socket, starts the process, and receives its notifications."""
 
-    def __init__(self, directory: Path, settings: str, secrets: dict[str, str]) -> None:
+    def __init__(self, directory: Path, settings: str, secrets: dict[str, str], host: str = "127.0.0.1") -> None:
         self._unit = Unit("palaver.service")["Service"]
         self._directory = directory
         (directory / "palaver.toml").write_text(settings)
@@ -49,7 +49,7 @@ class ServiceManagerStub:
         (directory / "credentials").mkdir()
         for name, text in secrets.items():
             (directory / "credentials" / f"{prefix}_{name}").write_text(text)
-        self.port = socket.create_server(("127.0.0.1", 0))
+        self.port = socket.create_server((host, 0))
         self._told = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
         self._told.bind(str(directory / "notify"))
 

@@ -157,7 +157,7 @@ class StatefulSet:
         if layout.over_nats:
             settings.append(f'cluster.nats = "nats://{self._outside}:4222"')
         values = {"host": self._outside, "replicas": replicas, "expectedMachines": replicas, "nats": layout.over_nats}
-        objects = chart.render(values | {"settings": "\n".join(settings)})
+        objects = chart.render(values | {"settings": "\n".join(settings), "trustedProxies": [self._outside]})
         self._spec = objects["StatefulSet", RELEASE]["spec"]["template"]["spec"]
         (self._container,) = self._spec["containers"]
         _write_files(self.directory / "settings", objects["ConfigMap", RELEASE]["data"])

@@ -37,7 +37,7 @@ from palaver.settings import ClusterSettings, read
 from palaver.settings.groups import MAX_WORKERS
 from palaver.settings.workers import gossip_port
 
-HOST = {"host": "call.example.org"}
+HOST = {"host": "call.example.org", "trustedProxies": ["10.0.0.7"]}
 ALL = HOST | {
     "image": {"tag": "1", "pullSecrets": ["registry"]},
     "settings": "[limits]\nrequests_per_second = 20\n",
@@ -368,6 +368,17 @@ def test_chart_passes_helm_lint() -> None:
 @pytest.mark.parametrize("values", [HOST, ALL], ids=["least", "all"])
 def test_helm_and_the_test_renderer_produce_the_same_objects(values: dict[str, Any]) -> None:
     assert render_with_helm(values) == render_with_go(values)
+
+
+@needs_go
+def test_helm_chart_trusts_private_networks_only_if_a_policy_keeps_other_pods_out() -> None:
+    (peers,) = re.findall(r"networkPolicy\.clients=(.+)'", (ROOT / "docs/kubernetes.md").read_text())
+    values = {"host": "call.example.org", "networkPolicy": {"clients": json.loads(peers)}}
+    rules = render(values)["NetworkPolicy", "calls"]["spec"]["ingress"]
+    assert [rule["from"] for rule in rules if rule["ports"] == [{"port": "clients"}]] == [json.loads(peers)]
+    for policy in ({}, values["networkPolicy"] | {"enabled": False}):
+        with pytest.raises(AssertionError, match="every pod could forge"):
+            render(values | {"networkPolicy": policy})
 
 
 @needs_go

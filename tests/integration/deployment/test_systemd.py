@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import shutil
 import signal
 import socket
@@ -10,21 +9,23 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterator
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 
 import pytest
 import trustme
 
+from harness.deployment.installation import drop_ins
 from harness.deployment.machine import PYTHON, needs_machines, running_machine
 from harness.deployment.service import ONE_SERVER_UNIT, UNITS, ServiceManagerStub, Unit
 from harness.networks.host_network import HostNetwork, needs_hosts
 from harness.processes.settings import KEY_ID, SECRET
-from harness.programs.manual import ROOT, code_blocks
+from harness.programs.manual import code_blocks
 from harness.suite.waiting import TIMEOUT_SECONDS
 from palaver.auth.tokens import mint
 from palaver.client import connect
 from palaver.cluster import Authority
+from palaver.settings import Settings
 from unit.gateway.raw_websocket import request
 
 SETTINGS = "[gateway]\nport = 0\n[http]\nport = 0\n[media]\nembedded = false\n"
@@ -102,6 +103,25 @@ def test_systemd_socket_activation_queues_clients_during_a_restart(service: Serv
             assert client.recv(4096).startswith(b"HTTP/1.1 101 ")
 
 
+def test_socket_unit_listens_at_the_default_address_of_the_gateway() -> None:
+    gateway = Settings().gateway
+    assert Unit("palaver.socket")["Socket"]["ListenStream"] == f"{gateway.host}:{gateway.port}"
+
+
+def test_gateway_host_limits_a_socket_that_listens_at_all_addresses(tmp_path: Path) -> None:
+    def answer_at(host: str) -> bytes:
+        address = host, service.port.getsockname()[1]
+        with socket.create_connection(address, timeout=TIMEOUT_SECONDS) as client, suppress(ConnectionError):
+            client.sendall(request())
+            return client.recv(12)
+        return b""
+
+    settings = SETTINGS.replace("[gateway]", '[gateway]\nhost = "127.0.0.2"')
+    service = ServiceManagerStub(tmp_path, settings, {f"auth.keys.{KEY_ID}": SECRET}, host="0.0.0.0")
+    with closing(service), service.started():
+        assert (answer_at("127.0.0.2"), answer_at("127.0.0.1")) == (b"HTTP/1.1 101", b"")
+
+
 def test_systemd_reload_with_invalid_settings_fails_without_signaling_the_node(
     service: ServiceManagerStub, tmp_path: Path
 ) -> None:
@@ -166,10 +186,10 @@ async def test_service_under_real_systemd_reads_relative_paths_and_opens_port_44
 @needs_hosts()
 @needs_machines()
 @pytest.mark.soak
-async def test_drop_ins_of_the_manual_limit_the_port_to_loopback_and_open_the_certificate_files(tmp_path: Path) -> None:
-    limit_port, share_files = re.findall(r"(?:^ {6}\S.*\n)+", (ROOT / "docs/deploying.md").read_text(), re.MULTILINE)[
-        :2
-    ]
+async def test_port_is_on_loopback_until_drop_ins_of_the_manual_open_it_and_the_certificate_files(
+    tmp_path: Path,
+) -> None:
+    open_port, share_files = drop_ins()
     authority = trustme.CA()
     issued = authority.issue_cert("127.0.0.1")
     files = {
@@ -185,8 +205,10 @@ async def test_drop_ins_of_the_manual_limit_the_port_to_loopback_and_open_the_ce
         network.add(1)
         async with running_machine(network.command(1), tmp_path / "a", files) as machine:
             await machine.run("cp /clone/deploy/systemd/palaver.* /etc/systemd/system; systemctl start palaver")
-            await machine.run(limit_port)
-            (listener,) = (await machine.run("ss --no-header --listening --tcp --numeric sport = 7880")).splitlines()
+            show_listeners = "ss --no-header --listening --tcp --numeric sport = 7880"
+            (listener,) = (await machine.run(show_listeners)).splitlines()
             assert "127.0.0.1:7880" in listener
+            await machine.run(open_port)
+            assert "0.0.0.0:7880" in await machine.run(show_listeners)
             await machine.run(f"cd /opt/tls; echo '{settings}' > /etc/palaver/palaver.toml\n{share_files}")
             await machine.run("curl -sSf --cacert authority.pem https://127.0.0.1:7880/")

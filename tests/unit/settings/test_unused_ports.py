@@ -8,7 +8,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from palaver.cli.service_manager import warn_of_unused_port
+from palaver.cli.service_manager import warn_of_unused_host, warn_of_unused_port
 from palaver.settings import Settings, dev_settings
 from palaver.settings.remarks import remarks
 
@@ -43,3 +43,10 @@ def test_a_socket_unit_with_another_port_causes_a_warning(capsys: pytest.Capture
         for port in (0, listener.getsockname()[1], 443):
             warn_of_unused_port([listener], port)
             assert ("gateway.port" in capsys.readouterr().err) == (port == 443)
+
+
+def test_a_socket_unit_with_another_address_causes_a_warning(capsys: pytest.CaptureFixture[str]) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        for host, is_unused in ((None, False), ("localhost", False), ("10.0.0.11", True), ("::", True)):
+            warn_of_unused_host([listener], host)
+            assert ("gateway.host" in capsys.readouterr().err) == is_unused

@@ -4,6 +4,12 @@
 - {name: PALAVER_GATEWAY__HOST, value: "::"}
 - {name: PALAVER_GATEWAY__PORT, value: "7880"}
 - {name: PALAVER_GATEWAY__URL, value: {{ printf "wss://%s/v1" (required "host is needed: the name that clients connect to" .Values.host) | quote }}}
+{{- $trusted := .Values.trustedProxies }}
+{{- if and (has "10.0.0.0/8" $trusted) (has "172.16.0.0/12" $trusted) (has "192.168.0.0/16" $trusted) }}
+{{- if not (and .Values.networkPolicy.enabled .Values.networkPolicy.clients) }}
+{{- fail "every pod could forge the addresses of clients: name your ingress controller in networkPolicy.clients, or set trustedProxies to its addresses, or to [] without a proxy" }}
+{{- end }}
+{{- end }}
 - {name: PALAVER_GATEWAY__TRUSTED_PROXIES, value: {{ join "," .Values.trustedProxies | quote }}}
 - {name: PALAVER_GATEWAY__DRAIN_SECONDS, value: {{ .Values.drainSeconds | quote }}}
 - {name: PALAVER_HTTP__HOST, value: "::"}
