@@ -16,6 +16,7 @@ from collections import defaultdict
 from contextlib import AsyncExitStack
 from pathlib import Path
 from statistics import median
+from tempfile import TemporaryDirectory
 from typing import Final, NamedTuple
 
 import uvloop
@@ -117,6 +118,7 @@ class Deployment(NamedTuple):
 async def deploy(stack: AsyncExitStack, factory: str, workers: int, rooms: int) -> Deployment:
     """Start uvicorn, and fill rooms whose people are spread evenly over its workers."""
     is_palaver, pids, environment = factory == "palaver", [], {}
+    environment["XDG_STATE_HOME"] = stack.enter_context(TemporaryDirectory())
     if not is_palaver:
         environment["RIVAL_PACKAGES"] = sysconfig.get_path("purelib", vars={"base": python_with("socketio").parents[1]})
     if workers > 1 and not is_palaver:

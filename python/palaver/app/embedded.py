@@ -8,7 +8,14 @@ import sys
 import threading
 import traceback
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import AbstractContextManager, AsyncExitStack, ExitStack, asynccontextmanager, nullcontext
+from contextlib import (
+    AbstractAsyncContextManager,
+    AbstractContextManager,
+    AsyncExitStack,
+    ExitStack,
+    asynccontextmanager,
+    nullcontext,
+)
 from contextvars import copy_context
 from functools import partial
 from pathlib import Path
@@ -18,6 +25,7 @@ from typing import TYPE_CHECKING, Any, Final
 from palaver.app.application import App, check_flag
 from palaver.app.login import log_in, warn_of_refused_origins
 from palaver.app.running_node import RunningNode
+from palaver.app.state_directory import Program, is_in_test, prepare_state_directory
 from palaver.errors import StartError
 from palaver.settings.embedded import EmbeddedSettings, GivenSettings
 from palaver.timeouts import timeout_after
@@ -122,30 +130,35 @@ def create_node(
     return node, running
 
 
-@asynccontextmanager
-async def embed(
+def embed(
     app: App | None = None, settings: GivenSettings = None, *, require_ports: bool = False
-) -> AsyncIterator[RunningNode]:
+) -> AbstractAsyncContextManager[RunningNode]:
     """Run a node on the current event loop for the duration of the block. At its end, the node drains and frees everything.
 
     `settings` is a dict such as `{"gateway.port": 7880}`, or the path of a TOML file. By default, the node uses free ports on
-    loopback and a random key, and writes no files. Raise SettingsError for invalid settings, and StartError if the node cannot
-    start. In a web server, the node starts without a port that is taken and keeps trying it, unless `require_ports` is set.
+    loopback and a random key, and writes no files. With given keys, with clients on other machines or in a web server, it
+    stores bans in a state directory for this program, except in tests.
+
+    Raise SettingsError for invalid settings, and StartError if the node cannot start. In a web server, the node starts without
+    a port that is taken and keeps trying it, unless `require_ports` is set.
     """
     if not isinstance(app, App | None):
         raise TypeError(
             f"the first argument must be an App, not {type(app).__name__}; without one, use embed(settings=…)"
         )
     check_flag("require_ports", require_ports)
-    async with run_embedded(app or App(), EmbeddedSettings(settings), require_ports=require_ports) as node:
-        yield node
+    return run_embedded(app or App(), EmbeddedSettings(settings), Program.of_caller(), require_ports=require_ports)
 
 
 @asynccontextmanager
-async def run_embedded(app: App, given: EmbeddedSettings, *, require_ports: bool) -> AsyncIterator[RunningNode]:
+async def run_embedded(
+    app: App, given: EmbeddedSettings, program: Program, *, require_ports: bool
+) -> AsyncIterator[RunningNode]:
     from palaver.app.web_workers import WebWorker
 
-    loaded, frames = given.load(), server_frames()
+    frames = server_frames()
+    why_not_durable = _choose_state_directory(app, given, program, is_in_web_server=bool(frames))
+    loaded = given.load()
     is_worker = not WORKER_MODULES.isdisjoint(frames) and "hypercorn.run" not in frames  # Hypercorn's master can serve
     retries_ports = given.is_mounted or bool(frames) or require_ports
     async with AsyncExitStack() as stack:
@@ -158,6 +171,7 @@ async def run_embedded(app: App, given: EmbeddedSettings, *, require_ports: bool
             node, running = await _create_with_lock(
                 app, loaded, given, retries_ports=retries_ports, requires_ports=require_ports
             )
+            node.plane.rulings.why_not_durable = node.plane.register.why_not_durable = why_not_durable
             if given.worker is not None and node.on_start is not None:
                 node.on_start = partial(web_worker.on_start, node, node.on_start)
                 node.ports.reserve = partial(web_worker.reserve, node)
@@ -169,6 +183,21 @@ async def run_embedded(app: App, given: EmbeddedSettings, *, require_ports: bool
         except OSError as error:
             raise StartError(f"the node cannot start: {error.strerror or error}") from error
         yield running
+
+
+def _choose_state_directory(app: App, given: EmbeddedSettings, program: Program, *, is_in_web_server: bool) -> str:
+    """Set the default state directory if the node needs one. Return why the node cannot have it, or an empty string."""
+    given.default_state_dir = ""
+    if is_in_test() or not given.needs_default_state_dir(is_in_web_server=is_in_web_server):
+        return ""
+    try:
+        given.default_state_dir = str(prepare_state_directory(app._name, program, given.file))
+    except StartError as error:
+        reason = f"{error}; set node.state_dir to a writable directory"
+        log.error("the node refuses bans, revocations, invitations and prepared rooms: %s", reason)
+        return reason
+    log.info("the node stores its state in %s", given.default_state_dir)
+    return ""
 
 
 def server_frames() -> dict[str, FrameType]:

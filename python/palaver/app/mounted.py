@@ -15,6 +15,7 @@ from palaver.app.embedded import run_embedded
 from palaver.app.login import FIRST_COOKIE_WINS
 from palaver.app.running_node import RunningNode
 from palaver.app.server_hooks import call_after_startup, limit_hypercorn_shutdown, stop_at_shutdown
+from palaver.app.state_directory import Program
 from palaver.settings.embedded import EmbeddedSettings, GivenSettings
 from palaver.tasks import cancel_and_wait
 
@@ -43,7 +44,7 @@ class AsgiApp:
     def __init__(self, app: App, settings: GivenSettings, *, require_ports: bool = False) -> None:
         check_flag("require_ports", require_ports)
         self._app, self._settings = app, EmbeddedSettings(settings, is_mounted=True)
-        self._require_ports = require_ports
+        self._program, self._require_ports = Program.of_caller(), require_ports
         self._node: RunningNode | None = None
         self._has_lifespan = self._is_beside = self._has_had_websocket = False
         self._task: asyncio.Task[None] | None = None
@@ -109,7 +110,8 @@ class AsgiApp:
         if self._node is not None:
             raise RuntimeError("the lifespan of this application is already running")
         try:
-            async with run_embedded(self._app, self._settings, require_ports=self._require_ports) as self._node:
+            running = run_embedded(self._app, self._settings, self._program, require_ports=self._require_ports)
+            async with running as self._node:
                 yield
         finally:
             self._node = self._settings.worker = None

@@ -51,6 +51,13 @@ class WebMaster:
             return time.monotonic() < self._respawns_by
         return any(map(self._is_starting, siblings))
 
+    def is_in_upgrade(self) -> bool:
+        """Return whether two masters of gunicorn serve this site, as after SIGUSR2. The new one is a child of the old one."""
+        with suppress(OSError):
+            marker = b"\0GUNICORN_PID=%d\0" % self.pid
+            return "GUNICORN_PID" in os.environ or any(marker in _environment(pid) for pid in self._children())
+        return False
+
     def send_heartbeat(self) -> None:
         """Keep gunicorn from killing this worker, whose own heartbeats end when it begins to stop."""
         if notify := getattr(self._server, "notify", None):
@@ -71,10 +78,13 @@ class WebMaster:
         """Yield the start times of the master's other children that run the command of this worker or of the master."""
         with suppress(OSError):
             commands = {_command(os.getpid()), _command(self.pid)}
-            for pid in map(int, Path(f"/proc/{self.pid}/task/{self.pid}/children").read_text().split()):
+            for pid in self._children():
                 with suppress(OSError):
                     if pid != os.getpid() and _command(pid) in commands:
                         yield start_ticks(pid)
+
+    def _children(self) -> list[int]:
+        return [*map(int, Path(f"/proc/{self.pid}/task/{self.pid}/children").read_text().split())]
 
 
 def start_ticks(pid: int) -> int:
@@ -85,6 +95,12 @@ def start_ticks(pid: int) -> int:
 def _command(pid: int) -> bytes:
     """Return a command line without its numbers, in which spawned workers differ. A zombie has none."""
     return re.sub(rb"[\d\0]", b"", Path(f"/proc/{pid}/cmdline").read_bytes())
+
+
+def _environment(pid: int) -> bytes:
+    with suppress(OSError):
+        return b"\0" + Path(f"/proc/{pid}/environ").read_bytes()
+    return b""
 
 
 def _open_file(pid: int, descriptor: int) -> str:

@@ -102,7 +102,8 @@ class WebWorker:
                 break
         if state_dir:
             self._stack.callback((lock := StateLock.of(Path(state_dir))).release, None)
-            if not others:  # another program may use the directory, or the workers of a killed master may still drain
+            # Another program may use the directory, or the workers of a killed master may still drain.
+            if not others and (cluster.enabled or not self._master.is_in_upgrade()):
                 await _wait_until(lambda: can_lock(Path(state_dir)), WAIT_SECONDS)
                 lock.acquire()
                 lock.release(None)

@@ -65,32 +65,45 @@ class EmbeddedSettings:
         self.is_mounted = is_mounted
         """Whether clients arrive through a web server, so that they may be on other machines whatever the settings say."""
         self._tree = given if isinstance(given, Settings) else None
-        self._file = Path(given).absolute() if isinstance(given, str | os.PathLike) else None
+        self.file = Path(given).absolute() if isinstance(given, str | os.PathLike) else None
         self._overrides = tuple(_overrides(given)) if isinstance(given, Mapping) else ()
         self.random_secret = secrets.token_urlsafe(32)
+        self.default_state_dir = ""
+        """State directory of a node whose settings name none. Empty: the node keeps its state in memory."""
         self.worker: Worker | None = None
         """Worker of a web server whose settings `load` returns."""
 
     @property
     def source(self) -> Source:
         """Source from which the node reloads renewed certificates and secrets."""
-        files = () if self._file is None else (self._file,)
-        return Source(self.load, files, lambda: secret_files(self._file, {}, self._overrides))
+        files = () if self.file is None else (self.file,)
+        return Source(self.load, files, lambda: secret_files(self.file, {}, self._overrides))
+
+    def needs_default_state_dir(self, *, is_in_web_server: bool) -> bool:
+        """Return whether the settings name no state directory, although the node's users can return after a restart.
+
+        They cannot if only this run of the program knows the key, and serves neither a site nor other machines.
+        """
+        given = self._given_values()
+        has_lasting_keys = any(map(given.get, ("auth.keys", "auth.jwks", "cluster.secret")))
+        has_users = self.is_mounted or is_in_web_server or has_lasting_keys or not _is_local(given)
+        return has_users and not given.get("node.state_dir")
 
     def load(self) -> Settings:
         """Return the validated settings. Raises SettingsError with one line for each problem."""
         given = self._given_values()
-        where = self._file or ORIGIN
+        where = self.file or ORIGIN
         if unusable := [f"{where}: {path} has no effect here: {UNUSABLE[path]}" for path in given if path in UNUSABLE]:
             raise SettingsError("\n".join(unusable))
-        base = self._tree or load(overrides=_overrides(_defaults(given, self.is_mounted)))
+        state_dir = given.get("node.state_dir") or self.default_state_dir
+        defaults = DEFAULTS | (LOCAL_DEFAULTS if _is_local(given) and not self.is_mounted else {})
+        base = self._tree or load(overrides=_overrides(defaults if state_dir else defaults | IN_MEMORY_DEFAULTS))
         has_keys = given.get("auth.keys") or given.get("auth.jwks")
         if not has_keys:
             base = replace(base, auth=replace(base.auth, keys={KEY_ID: self.random_secret}))
         # Without `state`, the loader would look for cluster credentials in the state directory of `palaver serve`.
-        settings = load(
-            self._file, overrides=self._overrides, base=base, state=given.get("node.state_dir") or os.devnull
-        )
+        settings = load(self.file, overrides=self._overrides, base=base, state=state_dir or os.devnull)
+        settings = replace(settings, node=replace(settings.node, state_dir=settings.node.state_dir or state_dir))
         cluster = settings.cluster
         if not (settings.auth.keys or settings.auth.jwks):
             raise SettingsError(f"{where}: auth.keys is empty, so no client could join: add a key, or leave it out")
@@ -113,7 +126,7 @@ class EmbeddedSettings:
     def _given_values(self) -> dict[str, Any]:
         """Return the values that the program has chosen, by path. Of a complete tree, those that differ from the defaults."""
         if self._tree is None:
-            return given_values(self._file, self._overrides)
+            return given_values(self.file, self._overrides)
         values, defaults = msgspec.to_builtins(self._tree), msgspec.to_builtins(Settings())
         return {
             setting.path: value
@@ -122,11 +135,10 @@ class EmbeddedSettings:
         }
 
 
-def _defaults(given: Mapping[str, Any], is_mounted: bool) -> dict[str, object]:
+def _is_local(given: Mapping[str, Any]) -> bool:
+    """Return whether the settings are those of a node that only clients on this machine can reach."""
     hosts = (given.get(path, LOOPBACK) for path in ("gateway.host", "http.host", "cluster.host"))
-    is_local = all(map(is_loopback, hosts)) and not any(given.get(path) for path in PUBLIC_SETTINGS)
-    defaults = DEFAULTS | (LOCAL_DEFAULTS if is_local and not is_mounted else {})
-    return defaults if given.get("node.state_dir") else defaults | IN_MEMORY_DEFAULTS
+    return all(map(is_loopback, hosts)) and not any(given.get(path) for path in PUBLIC_SETTINGS)
 
 
 def _overrides(values: Mapping[Any, Any]) -> Iterator[Override]:

@@ -107,13 +107,17 @@ def _command(pid: int) -> bytes:
 
 
 @asynccontextmanager
-async def web_server(kind: str, application: str, directory: Path, *options: str, workers: int, **environ: str):
+async def web_server(
+    kind: str, application: str, directory: Path, *options: str, workers: int, upgrades: bool = False, **environ: str
+):
     """Start a web server in `directory`, and yield it at once. Kill its processes at the end."""
     with socket.create_server(("127.0.0.1", 0), backlog=512) as listener:
         descriptor, port = listener.fileno(), listener.getsockname()[1]
         address = ["--fd", str(descriptor)] if kind in ("uvicorn", "daphne") else ["--bind", f"fd://{descriptor}"]
         if kind == "granian":  # takes no descriptor
             address = ["--port", str(port := free_port())]
+        if upgrades:  # gunicorn's SIGUSR2 fails with an inherited descriptor
+            address = ["--bind", f"127.0.0.1:{(port := free_port())}"]
         count = ["--workers", str(workers)] if kind != "daphne" else []
         command = [sys.executable, "-m", *SERVERS[kind], *address, *count, *options, application]
         with (log := directory / f"server-{port}.log").open("w") as output:
