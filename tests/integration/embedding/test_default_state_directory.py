@@ -8,7 +8,6 @@ import signal
 import sys
 import unittest
 from contextlib import asynccontextmanager
-from pathlib import Path
 
 import pytest
 
@@ -135,14 +134,11 @@ async def test_bans_of_workers_outlast_a_reload_a_second_master_and_a_restart(ho
     async with site("gunicorn", 2) as old:
         await old.wait_for_workers(2)
         await old.get("/admin/ban", identity="eve")
-        workers = await old.reload()
+        await old.reload()
         assert await banned(old) == {"eve"}
 
         old.process.send_signal(signal.SIGUSR2)
-        children = Path(f"/proc/{old.process.pid}/task/{old.process.pid}/children")
-        (master,) = await wait_until(lambda: {*map(int, children.read_text().split())} - workers)
-        records = tmp_path / f"palaver-{os.geteuid()}"
-        await wait_until(lambda: len([*records.glob(f"{master}-*.[0-9].lock")]) == 2, lambda: old.log)
+        await wait_until(lambda: old.log.count("ASGI server listening") == 6, lambda: old.log)
         await old.get("/admin/ban", identity="mallory")
         await old.stop()
         assert await banned(old) == {"eve", "mallory"}, "the new master serves the same port"
