@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import heapq
 import math
-import time
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import partial, reduce
@@ -188,7 +187,7 @@ class BanStore(ReplicatedStore[BanRecord]):
         ledger: BanStorage,
         settings: LiveSettings,
         writes: WriteQueue | None = None,
-        clock: Callable[[], float] = time.monotonic,
+        clock: Callable[[], float] = lambda: 0.0,
     ) -> None:
         super().__init__(writes)
         self._clock = clock

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import logging
 import math
-import time
 from abc import ABC, abstractmethod
 from collections import Counter, defaultdict
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
@@ -311,7 +310,7 @@ class ReplicatedEntryStore(ReplicatedStore[VersionedEntry]):
         settings: LiveSettings,
         wall: Callable[[], float],
         writes: WriteQueue | None = None,
-        clock: Callable[[], float] = time.monotonic,
+        clock: Callable[[], float] = lambda: 0.0,
     ) -> None:
         """Load the entries from `disk`. If `disk` is None, `put` fails. `wall()` returns seconds since the Unix epoch."""
         super().__init__(writes)
