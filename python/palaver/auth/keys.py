@@ -20,7 +20,7 @@ from msgspec.structs import replace
 
 from palaver.errors import SettingsError
 from palaver.settings import AuthSettings
-from palaver.settings.keys import MIN_SECRET_BYTES, check_kind, pem_of, public_key
+from palaver.settings.keys import MIN_SECRET_BYTES, check_kind, key_digest, pem_of, public_key
 from palaver.text.shared_secrets import secret_variants
 
 MAX_PUBLISHED: Final = 128
@@ -43,6 +43,8 @@ class VerificationKey(Struct, frozen=True):
     is_alone: bool = False
     """Whether the key is the only one of its key set for its algorithm. Tokens without `kid` may be verified with such a key."""
     is_named: bool = True
+    digest: str = ""
+    """Digest of a key in `auth.keys`, which tells it from another key with the same id. Empty for the keys of a key set."""
 
     def signs_with(self, algorithm: object) -> bool:
         """Return whether an `alg` value names this key's algorithm."""
@@ -65,7 +67,10 @@ class Jwk(Struct):
 
 def load_keys(settings: AuthSettings) -> Keys:
     """Return the keys of `auth.keys`. Raise SettingsError for a weak or invalid key."""
-    return {key_id: _load_key(key_id, text, settings.weak_secrets) for key_id, text in settings.keys.items()}
+    return {
+        key_id: replace(_load_key(key_id, text, settings.weak_secrets), digest=key_digest(text))
+        for key_id, text in settings.keys.items()
+    }
 
 
 def _load_key(key_id: str, text: str, allows_weak: bool) -> VerificationKey:

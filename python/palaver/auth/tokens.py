@@ -313,7 +313,7 @@ def _invalid_claims(rule: str, path: str) -> ProtocolError:
 
 
 def claims_of(
-    payload: BaseJwtPayload, key_id: str, max_lifetime: float, can_update_own_metadata: bool = True
+    payload: BaseJwtPayload, key_id: str, max_lifetime: float, can_update_own_metadata: bool = True, key_digest: str = ""
 ) -> Claims:
     """Convert a decoded payload to Claims.
 
@@ -370,6 +370,7 @@ def claims_of(
         worker=_decode_optional(payload.worker, _worker) if grants.agent else None,
         has_default_metadata_grant=video.can_update_own_metadata is None,
         private=payload.palaver_login,
+        key_digest=key_digest,
     )
 
 
@@ -443,6 +444,9 @@ def _is_valid(value: object, decode: Callable[[bytes], object]) -> bool:
 
 
 CACHED_TOKENS: Final = 10_000
+UNKNOWN_KEY: Final = "unknown"
+"""Value of `Claims.key_digest` that matches no key."""
+KEY_WITHDRAWN: Final = "the key that signed the token has been removed or replaced: send a new token"
 CLOCK_HINT: Final = "either this clock is wrong, or the clock of the token's issuer"
 
 
@@ -535,10 +539,22 @@ class TokenVerifier:
             return None
         return viewer_claims(cached[0], viewer_id) if viewer_id else cached[0]
 
-    def can_sign(self, key_id: str) -> bool:
-        """Return whether `auth.keys` has a secret with this id."""
+    def is_key_withdrawn(self, claims: Claims) -> bool:
+        """Return whether the key that has verified a token was in `auth.keys`, and has been removed or replaced since."""
+        return bool(claims.key_id) and self._digest_of(claims.key_id) != claims.key_digest
+
+    def can_sign(self, claims: Claims) -> bool:
+        """Return whether `auth.keys` still has the very secret that has verified a token."""
+        key = self._keys.get(claims.key_id)
+        return key is not None and key.algorithm == "HS256" and key.digest == claims.key_digest
+
+    def with_key(self, claims: Claims, key_id: str) -> Claims:
+        """Return claims that count as verified by this node's current key `key_id`. The caller must vouch for the claims."""
+        return replace(claims, key_id=key_id, key_digest=self._digest_of(key_id) or UNKNOWN_KEY)
+
+    def _digest_of(self, key_id: str) -> str | None:
         key = self._keys.get(key_id)
-        return key is not None and key.algorithm == "HS256"
+        return None if key is None else key.digest
 
     def can_renew(self, claims: Claims) -> bool:
         """Return whether `reissue` would extend the token's lifetime, which `auth.renewal_seconds` limits."""
@@ -546,12 +562,12 @@ class TokenVerifier:
         return next_end <= self._renewal_limit(claims) and self._lifetime(claims) > 0
 
     def reissue(self, claims: Claims, is_in_room: bool = True) -> str | None:
-        """Return a renewed token with the same claims, or None for a login, or without a secret to sign with.
+        """Return a renewed token with the same claims, or None for a login, or without the secret that verified the token.
 
         For a participant in a room, the new token lasts as long as the old one did, but at most `auth.renewal_seconds` beyond the
         expiry of the application's original token. For other clients, the expiry time stays the same.
         """
-        if claims.private is not msgspec.UNSET or not self.can_sign(claims.key_id):
+        if claims.private is not msgspec.UNSET or not self.can_sign(claims):
             return None
         issued_at, expires_at = claims.issued_at, claims.expires_at
         if is_in_room:
@@ -618,7 +634,8 @@ class TokenVerifier:
         if payload is None:
             payload = read_payload(text, kind, self._wide_names)
         settings = self._settings
-        claims = claims_of(payload, key_id, self._max_lifetime, settings.can_update_own_metadata)
+        digest = self._keys[key_id].digest if key_id else ""
+        claims = claims_of(payload, key_id, self._max_lifetime, settings.can_update_own_metadata, digest)
         if self._lifetime(claims) > self._max_lifetime:
             raise self._lifetime_error(claims)
         if settings.audience and settings.audience not in payload.audiences:
@@ -879,6 +896,18 @@ class TokenExpiryManager:
         if renewed is not None:
             room.notify(events.YouToken(int(claims.expires_at), renewed), to=participant.peer)
 
+    def take_over(self, session: SignalingSession) -> None:
+        """Set the token's timer for a session that comes from another node.
+
+        Release 0.8 records only the id of a token's key, so its sessions are bound to the key that has this id now.
+        """
+        if (token := session.token_claims) is not None and token.key_id and not token.key_digest:
+            token = self.verifier.with_key(token, token.key_id)
+            session.decision = session.decision and replace(session.decision, token=token)
+            session.claims = session.decision.claims if session.decision else token
+            session.mark_changed()
+        self.schedule(session)
+
     def schedule(self, session: SignalingSession) -> None:
         """Set the timer for renewing the session's token or, if that has happened, for its expiry."""
         if session.renews_at is None:
@@ -888,7 +917,7 @@ class TokenExpiryManager:
             session.set_token_timers([timer])
 
     def renew_dispatched(self) -> None:
-        """Renew the tokens of dispatched recorders and agents now: a token of a removed key allows no reconnect."""
+        """Renew the tokens of dispatched recorders and agents now: a token of a withdrawn key allows no reconnect."""
         for room in self.sessions.rooms.values():
             for participant in room.dispatcher.outside_audience() if room.parts else ():
                 if (claims := participant.session.claims) is not None and room.has_dispatched(claims):
@@ -920,20 +949,20 @@ class TokenExpiryManager:
             if session.sink is not None:
                 session.sink.close(CloseCode.TOKEN_EXPIRED, "the login must be checked again")
             return
-        renewal = self._replace_removed_key(claims_to_renew(claims, room), room)
+        renewal = self._replace_withdrawn_key(claims_to_renew(claims, room), room)
         renewed = self.verifier.reissue(renewal) if self.verifier.can_renew(claims) else None
         if renewed is not None:
             claims = self.verifier.verify(renewed)
             self.apply_claims(session, claims)
         room.notify(events.YouToken(int(claims.expires_at), renewed), to=participant.peer)
 
-    def _replace_removed_key(self, claims: Claims, room: Room) -> Claims:
-        """Return the claims with a current secret in place of a removed one, if the node has dispatched their holder.
+    def _replace_withdrawn_key(self, claims: Claims, room: Room) -> Claims:
+        """Return the claims with a current secret in place of a removed or replaced one, if the node has dispatched their holder.
 
-        A removed key may have leaked, so no claim proves that the node has issued the token. The room's state decides, and the
+        A withdrawn key may have leaked, so no claim proves that the node has issued the token. The room's state decides, and the
         new token is only good for the recording or job in this room.
         """
-        if self.verifier.can_sign(claims.key_id) or not room.has_dispatched(claims):
+        if self.verifier.can_sign(claims) or not room.has_dispatched(claims):
             return claims
         try:
             key_id, _ = signing_key(self.settings.auth)
@@ -942,7 +971,7 @@ class TokenExpiryManager:
         grants = replace(
             claims.grants, room=room.id, room_admin=False, room_list=False, room_create=False, chaos=False, diag=False
         )
-        return replace(claims, key_id=key_id, grants=grants, role="participant")
+        return self.verifier.with_key(replace(claims, grants=grants, role="participant"), key_id)
 
     def _expire(self, session: SignalingSession) -> None:
         """Close a session's connection and block its media. Within the grace period, the client can resume with a new token."""

@@ -26,7 +26,7 @@ from msgspec import Struct, field
 
 from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.requests import AdminRequest, AdminResponse, decode_response
-from palaver.auth.tokens import mint_for_room
+from palaver.auth.tokens import KEY_WITHDRAWN, mint_for_room
 from palaver.features.agents.feature import NO_CALLERS, Agents
 from palaver.features.agents.jobs import (
     MAX_JOBS,
@@ -49,6 +49,7 @@ from palaver.features.agents.jobs import (
     update_job,
 )
 from palaver.links.port import NO_OWNER, NodeIncarnation
+from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.events import JobOffered
 from palaver.protocol.methods.agent import JobOfferStatus
 from palaver.protocol.types import Params, Result
@@ -161,12 +162,14 @@ class AgentDispatcher(Feature):
         wall: Callable[[], float],
         ask_owner: AskOwner | None,
         node_lost_at: Callable[[], float] = lambda: -math.inf,
+        is_key_withdrawn: Callable[[Claims], bool] = lambda claims: False,
     ) -> None:
         """Create the dispatcher. `ask_owner` is None without a cluster, where all registry rooms are local.
 
         `node_lost_at()` returns the latest time at which a lost or draining node drops its clients.
         """
         self._node_lost_at = node_lost_at
+        self._is_key_withdrawn = is_key_withdrawn
         self._settings = settings
         self._sessions = sessions
         self._clock = clock
@@ -518,6 +521,11 @@ class AgentDispatcher(Feature):
             return JobOfferResult(status=status)
         worker = choose_worker(room, now, request.tried)
         if worker is None or (report := heartbeat_of(worker)) is None:
+            return JobOfferResult()
+        if worker.session.claims is not None and self._is_key_withdrawn(worker.session.claims):
+            # The offer would have a token of the current secret.
+            self._sessions.kick(worker.session, CloseCode.BAD_TOKEN, KEY_WITHDRAWN)
+            self._sessions.deliver_all()
             return JobOfferResult()
         report.offered += 1
         room.notify(self._name_worker(request.offer, worker, registry), to=worker.peer)

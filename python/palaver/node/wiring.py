@@ -361,6 +361,7 @@ class NodeComponents(NodeParts):
             if rooms is None
             else lambda room, request, on_reply: rooms.router.owner_requests.send_to_owner(room, request, on_reply),
             lambda: -math.inf if rooms is None else rooms.router.roster.disconnects_until,
+            plane.verifier.is_key_withdrawn,
         )
 
         # Operators. Health checks, reports, metrics and reloads read the whole node, and only once it has started.

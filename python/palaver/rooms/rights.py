@@ -278,6 +278,8 @@ class Claims(Struct, frozen=True):
     """Time at which a node first saw an undated token, in seconds since the Unix epoch. None for other tokens."""
     job_id: str = ""
     """Id of an agent's job. May be empty if `identity` is that id."""
+    key_digest: str = ""
+    """Digest of the key `key_id` that has verified the token. Empty without that id, and in claims from a node of release 0.8."""
 
     @property
     def has_own_entry(self) -> bool:

@@ -79,7 +79,7 @@ class ParticipantMoves:
         assert own is not None, "every participant has a token"
         token = self._sign(_claims_at(destination, claims_to_renew(own, room), target))
         if token is None:
-            if not own.grants.admits(destination):
+            if not own.grants.admits(destination) or self.verifier.is_key_withdrawn(own):
                 raise ProtocolError("wrong_state", CANNOT_SIGN)
             return None, own
         if len(token) > MAX_TOKEN_BYTES:
@@ -105,7 +105,8 @@ class ParticipantMoves:
                 return None
             now = self.wall()
             expires_at = now + self.settings.auth.max_ttl_seconds
-            claims = replace(claims, key_id=key_id, issued_at=now, expires_at=expires_at, decided_end=NO_RENEWAL_LIMIT)
+            claims = replace(claims, issued_at=now, expires_at=expires_at, decided_end=NO_RENEWAL_LIMIT)
+            claims = self.verifier.with_key(claims, key_id)
         return self.verifier.reissue(claims, is_in_room=False)
 
     def expect(self, destination: str, claims: Claims, call: CallKind) -> Room:

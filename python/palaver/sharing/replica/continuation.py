@@ -52,7 +52,7 @@ def _resume_room(plane: SignalingPlane, room: Room) -> Steps:
         session = participant.session
         if session.room is room:  # a ban can remove a participant between two steps
             plane.sessions.start_grace_period(session, session.lost_at)
-            plane.auth.token_expiry.schedule(session)
+            plane.auth.token_expiry.take_over(session)
             plane.moves.schedule(session)
 
     for node in [node for node in room.media.nodes() if node not in plane.streams.nodes]:
@@ -73,7 +73,7 @@ def merge_copy(plane: SignalingPlane, remote: Snapshot, clock_offset: float) -> 
     may_stay = partial(_may_stay, plane, room.id)
 
     def on_adopted(participant: Participant) -> None:
-        plane.auth.token_expiry.schedule(participant.session)
+        plane.auth.token_expiry.take_over(participant.session)
         plane.moves.schedule(participant.session)
 
     def lose_media(participant: Participant) -> None:

@@ -9,6 +9,7 @@ from typing import Any, Final, get_args
 
 from palaver.auth.tokens import (
     ACCEPTED,
+    KEY_WITHDRAWN,
     TokenExpiryManager,
     TokenStatistics,
     TokenTimeError,
@@ -145,8 +146,10 @@ class AuthHandler:
         else is changed.
         """
         session = message.caller.session
-        if token is None and session.token_claims is not None:
-            return session.token_claims
+        if token is None and (held := session.token_claims) is not None:
+            if session.room is None and self.verifier.is_key_withdrawn(held):
+                raise ProtocolError("token_invalid", KEY_WITHDRAWN)
+            return held
         # The token's key may still have been unknown at the handshake.
         token = token or message.caller.connection.bearer
         if token is None:
@@ -316,7 +319,7 @@ class AuthHandler:
         return Forward(room) if room and not self.is_here(room) else self.sessions.role_at(room, claims)
 
     def refresh_token(self, message: Message, params: RefreshToken) -> RefreshTokenResult | Wait:
-        """Accept a newer token from the client, or issue one if this node has the signing secret."""
+        """Accept a newer token from the client, or issue one if this node has the secret that verified the current one."""
         session = message.session
         renewed = None
         if params.token is not None:
