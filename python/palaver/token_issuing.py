@@ -95,7 +95,7 @@ _GRANTS: Final = {
 }
 """Map from both spellings of a grant, such as `can_publish` and `canPublish`, to the spelling in tokens."""
 _REFUSED_IF_MISSPELLED: Final = (*_GRANTS, *_CLAIMS)
-"""Names whose near misses raise an error. A further name would break callers that have a similar private claim."""
+"""Names whose near misses `issue_token` refuses."""
 
 
 def issue_token(key_id: str, secret: str, identity: str, room: str, seconds: int, options: Mapping[str, Any]) -> str:
@@ -220,8 +220,7 @@ _SYNONYMS: Final = {
 def find_mistakes(room: object, options: Mapping[str, Any], payload: Mapping[str, Any]) -> Iterator[str]:
     """Yield a message for each part of a call to `make_token` that does not have its apparent effect at a node.
 
-    `payload` is the decoded result of the call. Messages quote no free text, which may be personal data, and of which Python
-    would remember every variant.
+    `payload` is the decoded result of the call. Messages quote no free text, which may be personal data.
     """
     yield from _check_value("", payload, _SHAPE)
     video, private = payload["video"], payload.get("claims")
@@ -237,10 +236,10 @@ def find_mistakes(room: object, options: Mapping[str, Any], payload: Mapping[str
     if video.get("roomAdmin") is True and payload.get("role") in ("presenter", "participant", "observer"):
         yield f"roomAdmin makes a moderator of the role {payload['role']}; to keep the role, leave out that grant"
     if video.get("canPublishSources") == [] and video.get("canPublish") is not False:
-        yield "an empty canPublishSources allows all sources; to allow none, set canPublish to false"
+        yield "canPublishSources is empty; to allow no source, set canPublish to false"
     if not video.get("room"):
         if room is not ANY_ROOM:
-            yield "the token opens every room; set the argument room to a name, or to ANY_ROOM if you mean that"
+            yield "the room is missing; set the argument room to a name, or to ANY_ROOM to open every room"
     elif not isinstance(video["room"], str):
         yield "nodes refuse the token; the argument room must be a string"
 
@@ -264,7 +263,7 @@ def _check_value(path: str, value: object, shape: Any) -> Iterator[str]:
         if value not in shape:
             suggestion = _closest(str(value).lower(), shape)
             hint = f"; did you mean {suggestion}?" if suggestion else ""
-            yield f"nodes ignore {path}, which must be one of {', '.join(shape)}{hint}"
+            yield f"{path} must be one of {', '.join(shape)}{hint}"
     elif shape != _type_of(value):
         # One invalid field makes a node drop the whole claim.
         subject = f"all of roomConfig because of {path}" if is_in_config else path

@@ -140,13 +140,12 @@ const GRANTS = new Map([
  * Create a token that admits an identity to a room, or with `ANY_ROOM` to every room. An example is `makeToken("prod", SECRET, "ada",
  * "demo", { canPublish: false })`.
  *
- * Warns on the console if the room is empty, which also opens every room, and of names and values that nodes ignore. Rejects without a
- * secret or identity, and for a name that looks like a misspelled grant or claim.
+ * Rejects with a PalaverError without a secret, identity or room, and for names and values that would not have their apparent effect.
  */
 export function makeToken(
   keyId: string, secret: string, identity: string, room: string | typeof ANY_ROOM, options?: TokenOptions,
 ): Promise<string>;
-/** @deprecated The token may allow more than intended. Pass a room or `ANY_ROOM`, and only `TokenOptions`, with private claims in `claims`. */
+/** @deprecated The call may be rejected. Pass a room or `ANY_ROOM`, and only `TokenOptions`, with private claims in `claims`. */
 export function makeToken(
   keyId: string, secret: string, identity: string, room?: string | typeof ANY_ROOM, options?: Claims & { seconds?: number | undefined },
 ): Promise<string>;
@@ -155,6 +154,8 @@ export async function makeToken(
   options: TokenOptions | (Claims & { seconds?: number | undefined }) = {},
 ): Promise<string> {
   const { seconds = 3600, video: grants = {}, ...more } = options;
+  if (typeof options !== "object") throw new PalaverError("the fifth argument must be an object, such as { seconds: 600 }", "invalid_params");
+  if (!Number.isFinite(seconds)) throw new PalaverError("the option seconds must be a number", "invalid_params");
   if (!secret || !identity) throw new PalaverError("a token needs a secret and an identity", "invalid_params");
   const now = Math.floor(Date.now() / 1000);
   const given: Grant[] = room ? [["room", room]] : [];
@@ -170,9 +171,8 @@ export async function makeToken(
     if (suggestion) throw new PalaverError(`there is no claim ${name}; did you mean ${suggestion}?`, "invalid_params");
   }
   const payload = { iss: keyId, sub: identity, iat: now, exp: now + seconds, ...claims, video };
-  if (typeof options !== "object") warnCaller("the fifth argument must be an object, such as { seconds: 600 }");
-  if (typeof seconds !== "number") warnCaller("the token has another lifetime than intended; the option seconds must be a number");
-  for (const mistake of findMistakes(given, JSON.parse(toJson(payload)))) warnCaller(mistake);
+  const mistakes = [...findMistakes(given, JSON.parse(toJson(payload)))];
+  if (mistakes.length) throw new PalaverError(mistakes.join("\n"), "invalid_params");
   const signed = [{ alg: "HS256", typ: "JWT" }, payload].map((part) => base64url(bytesOf(toJson(part)))).join(".");
   return `${signed}.${await sign(signed, secretVariants(secret)[0])}`;
 }
@@ -474,10 +474,10 @@ function* findMistakes(given: Grant[], payload: Record<string, any>): Generator<
   if (video.roomAdmin === true && ["presenter", "participant", "observer"].includes(payload.role))
     yield `roomAdmin makes a moderator of the role ${payload.role}; to keep the role, leave out that grant`;
   if (video.canPublishSources?.length === 0 && video.canPublish !== false)
-    yield "an empty canPublishSources allows all sources; to allow none, set canPublish to false";
+    yield "canPublishSources is empty; to allow no source, set canPublish to false";
   if (!video.room) {
     if (given[0]?.[1] !== ANY_ROOM)
-      yield `the token opens every room; set ${describeArgument("room")} to a name, or to ANY_ROOM if you mean that`;
+      yield `the room is missing; set ${describeArgument("room")} to a name, or to ANY_ROOM to open every room`;
   } else if (typeof video.room !== "string") yield `nodes refuse the token; ${describeArgument("room")} must be a string`;
 }
 
@@ -489,7 +489,7 @@ function* checkValue(path: string, value: any, shape: any): Generator<string> {
   if (shape instanceof Set) {
     if (shape.has(value)) return;
     const suggestion = typeof value === "string" && closest(value.toLowerCase(), [...shape]);
-    yield `nodes ignore ${path}, which must be one of ${[...shape].join(", ")}${suggestion ? `; did you mean ${suggestion}?` : ""}`;
+    yield `${path} must be one of ${[...shape].join(", ")}${suggestion ? `; did you mean ${suggestion}?` : ""}`;
   } else if (expected !== typeOf(value)) {
     // One invalid field makes a node drop the whole claim.
     yield `nodes ignore ${isInConfig ? `all of roomConfig because of ${path}` : path}, which must be ${expected}`;
@@ -533,21 +533,6 @@ function lookUp(name: string, meanings: (readonly [word: string, meaning: string
   const fold = (word: string): string => word.replaceAll("_", "").toLowerCase();
   const folded = new Map(meanings.map(([word, meaning]) => [fold(word), meaning]));
   return folded.get(closest(fold(name), [...folded.keys()]) ?? "");
-}
-
-/** Maximum number of warnings that are remembered as shown. The names in warnings may come from an application's data. */
-const MAX_SHOWN_WARNINGS = 1000;
-const shownWarnings = new Set<string>();
-
-/** Print a warning with the line that called `makeToken`, once for each line. */
-function warnCaller(mistake: string): void {
-  const trace: { stack?: unknown } = {};
-  (Error as { captureStackTrace?(target: object, below: unknown): void }).captureStackTrace?.(trace, makeToken);
-  const warning = [`makeToken: ${mistake}`, ...String(trace.stack).split("\n").slice(1, 2)].join("\n");
-  if (shownWarnings.has(warning)) return;
-  if (shownWarnings.size >= MAX_SHOWN_WARNINGS) shownWarnings.clear();
-  shownWarnings.add(warning);
-  console.warn(warning);
 }
 
 /** Return the closest match for a misspelled name, if any is similar enough. Uses the rule of Python's `difflib.get_close_matches`. */

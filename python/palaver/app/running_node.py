@@ -8,7 +8,7 @@ from palaver.app.room_handle import RoomHandle
 from palaver.auth.tokens import signing_key
 from palaver.errors import SettingsError
 from palaver.server import AsyncAdmin, TokenOptions
-from palaver.server.tokens import issue_and_warn
+from palaver.server.tokens import make_token
 from palaver.settings.addresses import local_address
 from palaver.token_issuing import RoomScope, id_to_text
 
@@ -69,7 +69,7 @@ class RunningNode:
     ) -> str:
         """Return a token like `palaver.server.make_token`, signed with the node's first secret, for the node's auth.audience.
 
-        Raise SettingsError if auth.keys has no secret.
+        Raise ValueError for a mistake in the arguments, and SettingsError if auth.keys has no secret.
         """
         auth = self._node.settings.auth
         try:
@@ -78,7 +78,7 @@ class RunningNode:
             raise SettingsError(f"the node cannot make tokens: {error}") from None
         if auth.audience:
             options.setdefault("aud", auth.audience)
-        return issue_and_warn(key_id, secret, identity, room, seconds, options)
+        return make_token(key_id, secret, identity, room, seconds=seconds, **options)
 
     def room(self, name: str | int | UUID) -> RoomHandle:
         return RoomHandle(id_to_text(name), self._call)

@@ -14,7 +14,7 @@ import typer
 
 from palaver.cli.local_node import NodeError, find_connection_info, find_node_directory, missing_node_error
 from palaver.cli.options import Config, Json, StateDir, Verbose, find_state_dir, option_seconds, protocol_name
-from palaver.cli.output import print_error, print_result
+from palaver.cli.output import print_result
 from palaver.errors import SettingsError
 
 if TYPE_CHECKING:
@@ -71,9 +71,9 @@ def token(
         audience=auth.audience or None,
         now=now,
     )
+    if mistake := next(find_mistakes(room, {}, read_token(minted, {key_id: secret})), None):
+        raise typer.BadParameter(mistake, param_hint="--grant")
     claims = _verify_token(minted, auth, now)
-    for mistake in find_mistakes(room, {}, read_token(minted, {key_id: secret})):
-        print_error(f"palaver: {mistake}")
     result = {
         "token": minted,
         "identity": claims.identity,

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
 
 class TokenWarning(UserWarning):
-    """Warning about a call of `make_token` whose token may allow more than intended, or that has an argument without effect."""
+    """Category that applications may name in their warning filters. Never issued, because `make_token` raises ValueError."""
 
 
 class BadSignature(PalaverError):

@@ -7,12 +7,11 @@ import hmac
 import json
 import math
 import time
-import warnings
 from collections.abc import Mapping
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Final, Unpack, cast
 
-from palaver.server.errors import BadSignature, TokenWarning
+from palaver.server.errors import BadSignature
 from palaver.server.signature import hash_body, signature_headers
 from palaver.server.signature import sign as sign_body
 from palaver.text.shared_secrets import secret_variants
@@ -42,29 +41,16 @@ def make_token(
     `can_publish=False` or `recorder=True`. `video` can contain grants as well. `claims={…}` is for your own use, and `read_token`
     returns it under "claims". An integer or a UUID as identity or room becomes a string. Datetimes need a time zone.
 
-    Issue a TokenWarning if the room is missing, which also opens every room, and for names and values that nodes ignore. Raise
-    ValueError without a secret or identity, and for a name that looks like a misspelled grant or claim.
+    Raise ValueError without a secret, identity or room, and for names and values that would not have their apparent effect.
     """
-    return issue_and_warn(key_id, secret, identity, room, seconds, options)
-
-
-def issue_and_warn(
-    key_id: str,
-    secret: str,
-    identity: str | int | UUID,
-    room: str | int | UUID | RoomScope,
-    seconds: int | timedelta,
-    options: TokenOptions,
-) -> str:
-    """Return a token for a `make_token` function. Warnings name the line that has called that function."""
     subject, room_name = id_to_text(identity), id_to_text(room)
     if subject and not isinstance(subject, str):
         raise TypeError(f"the identity must be a string, an integer or a UUID, not {type(identity).__name__}")
     if isinstance(seconds, timedelta):
         seconds = math.ceil(seconds.total_seconds())
     token = issue_token(key_id, secret, subject, "" if room is ANY_ROOM else room_name, seconds, options)
-    for mistake in find_mistakes(room_name, options, json.loads(_decode_base64(token.split(".")[1]))):
-        warnings.warn(f"make_token: {mistake}", TokenWarning, stacklevel=3)
+    if mistakes := [*find_mistakes(room_name, options, json.loads(_decode_base64(token.split(".")[1])))]:
+        raise ValueError("\n".join(mistakes))
     return token
 
 

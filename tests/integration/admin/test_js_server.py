@@ -26,7 +26,6 @@ from palaver.client import connect
 from palaver.protocol.mixes import Mix, Mp4Options, RecordingPart
 from palaver.recording import part_folder
 from palaver.server import (
-    ANY_ROOM,
     Admin,
     AdminError,
     BadSignature,
@@ -115,7 +114,7 @@ def test_javascript_and_python_tokens_have_the_same_claims() -> None:
         "video": {"canPublish": False},
     }
     plain, nobody, full = ask(
-        ["makeToken", KEY_ID, SECRET, "alice"],
+        ["makeToken", KEY_ID, SECRET, "alice", "demo"],
         ["makeToken", KEY_ID, SECRET, ""],
         ["makeToken", KEY_ID, SECRET, "älice", "a room/?", {"seconds": 60, **more}],
     )
@@ -123,7 +122,7 @@ def test_javascript_and_python_tokens_have_the_same_claims() -> None:
         make_token(KEY_ID, SECRET, "")
     times = {"iat": 0, "exp": 0}
     for answer, same, seconds in (
-        (plain, make_token(KEY_ID, SECRET, "alice", ANY_ROOM), 3600),
+        (plain, make_token(KEY_ID, SECRET, "alice", "demo"), 3600),
         (full, make_token(KEY_ID, SECRET, "älice", "a room/?", seconds=60, **more), 60),
     ):
         claims = read_token(answer["result"], KEYS)
@@ -131,24 +130,21 @@ def test_javascript_and_python_tokens_have_the_same_claims() -> None:
         assert claims["exp"] - claims["iat"] == seconds
 
 
-@pytest.mark.filterwarnings("ignore::palaver.server.TokenWarning")
 def test_javascript_and_python_accept_named_grants_and_refuse_misspelled_ones() -> None:
     given: list[dict[str, Any]] = [
-        {"recorder": True, "can_publish": False, "hidden": True, "tenant": 7},
+        {"recorder": True, "can_publish": False, "hidden": True, "claims": {"tenant": 7}},
         {"video": {"can_subscribe": False, "agent": True}},
         {"canpublish": False},
         {"can_publsh": False},
         {"video": {"canPublsh": False}},
         {"recoder": True},
         {"atributes": {}},
-        {"exq": 5},
-        {"company": "Palaver"},
     ]
-    answers = ask(*(["makeToken", KEY_ID, SECRET, "app", "", claims] for claims in given))
+    answers = ask(*(["makeToken", KEY_ID, SECRET, "app", "demo", claims] for claims in given))
     refused = []
     for claims, answer in zip(given, answers, strict=True):
         try:
-            token = make_token(KEY_ID, SECRET, "app", **claims)
+            token = make_token(KEY_ID, SECRET, "app", "demo", **claims)
         except ValueError as error:
             assert answer["error"]["message"] == str(error)
             refused.append(str(error).rpartition(" ")[2])
@@ -175,7 +171,7 @@ def test_javascript_and_python_verify_signed_webhooks(name: str, read: Callable[
 def test_javascript_and_python_normalize_secrets_identically() -> None:
     around = ["{}\n", ' "{}"\r\n', "'{}\"", "'{}'s'"]
     written = [each.format(SECRET) for each in around] + [f"{'x':>40}", "x\n", '""', "ü" * 16 + "\n"]
-    made = ask(*(["makeToken", KEY_ID, each, "alice"] for each in written))
+    made = ask(*(["makeToken", KEY_ID, each, "alice", "demo"] for each in written))
     for secret, answer in zip(written, made, strict=True):
         signed, _, signature = answer["result"].rpartition(".")
         right = hmac.digest(secret_variants(secret)[0].encode(), signed.encode(), "sha256")

@@ -126,18 +126,12 @@ def test_token_command_writes_its_grant_flags_into_the_token_claims(tmp_path: Pa
     assert (claims["diag"], claims["name"]) == (True, "Alice A.")
 
 
-def test_token_command_warns_of_grants_that_restrict_nothing(tmp_path: Path) -> None:
-    grants = ("--grant", "canPublishSources=", "--grant", "roomAdmin=false")
-    done = token("--role", "moderator", *grants, PALAVER_STATE_DIR=str(tmp_path))
-    assert jwt.decode(done.stdout.strip(), dev_keys(tmp_path)[1], algorithms=["HS256"])["role"] == "moderator"
-    assert "an empty canPublishSources allows all sources" in done.stderr
-    assert "the role moderator includes roomAdmin" in done.stderr
-
-
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
         (["--ttl", "2d"], "at most auth.max_ttl_seconds"),
+        (["--grant", "canPublishSources="], "canPublishSources is empty"),
+        pytest.param(["--role=owner", "--grant=roomAdmin=false"], "includes roomAdmin", marks=pytest.mark.soak),
         (["--grant", "canPublsh=true"], "did you mean canPublish?"),
         (["--grant", "canPublishSources=cam"], "the node would refuse this token"),
         pytest.param(["--ttl", "soon"], "is not a duration", marks=pytest.mark.soak),

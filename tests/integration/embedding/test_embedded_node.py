@@ -35,7 +35,7 @@ from palaver.app.embedded import CANCEL_SECONDS, create_node
 from palaver.client import TestTone
 from palaver.errors import SettingsError, StartError
 from palaver.node.cluster_rooms import APP_FILE
-from palaver.server import AdminError, TokenWarning, read_token
+from palaver.server import AdminError, read_token
 from palaver.settings.embedded import EmbeddedSettings
 from palaver.tasks import cancel_and_wait
 
@@ -501,8 +501,7 @@ def test_node_runs_in_the_lifespan_of_fastapi_under_its_test_client(options):
     assert events[-1]["event"] == "room_finished"
 
 
-async def test_warning_about_a_token_names_the_line_of_the_program():
+async def test_make_token_of_a_node_refuses_a_mistake():
     async with embed(settings={"media.embedded": False}) as node:
-        with pytest.warns(TokenWarning) as warned:
+        with pytest.raises(ValueError, match="did you mean observer"):
             node.make_token("ada", "visit", role="observor")
-    assert warned[0].filename == __file__
