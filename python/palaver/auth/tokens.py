@@ -186,9 +186,9 @@ EmptyList = Annotated[list[object], Meta(max_length=0)]
 
 
 class VideoGrants(Struct, rename="camel"):
-    """Grants in the `video` claim. Null is the same as a missing grant."""
+    """Grants in the `video` claim. Null is the same as a missing grant, except for `room`."""
 
-    room: str | None = None
+    room: str | msgspec.UnsetType | None = msgspec.UNSET
     room_join: bool | NotSet = None
     room_admin: bool | NotSet = None
     room_list: bool | NotSet = None
@@ -222,6 +222,7 @@ T = TypeVar("T")
 
 _NULL: Final = Raw(b"null")
 _TRUE: Final = Raw(b"true")
+_UNSET_ROLES: Final = (_NULL, Raw(b'""'))
 
 
 class BaseJwtPayload(Struct, kw_only=True):
@@ -253,6 +254,7 @@ class BaseJwtPayload(Struct, kw_only=True):
     job: Raw = _NULL
     job_id: Raw = _NULL
     worker: Raw = _NULL
+    palaver_chosen: Raw = _NULL
     palaver_login: dict[str, str] | msgspec.UnsetType = msgspec.UNSET
 
     @property
@@ -313,9 +315,13 @@ def _invalid_claims(rule: str, path: str) -> ProtocolError:
 
 
 def claims_of(
-    payload: BaseJwtPayload, key_id: str, max_lifetime: float, can_update_own_metadata: bool = True, key_digest: str = ""
+    payload: BaseJwtPayload,
+    key_id: str,
+    max_lifetime: float,
+    can_update_own_metadata: bool = True,
+    key_digest: str = "",
 ) -> Claims:
-    """Convert a decoded payload to Claims.
+    """Convert a decoded payload to Claims. Raise ProtocolError token_invalid for claims that allow more than they seem to.
 
     `max_lifetime` is the maximum lifetime of a token, in seconds. `can_update_own_metadata` is the default of that grant.
     """
@@ -341,9 +347,11 @@ def claims_of(
         recorder=video.recorder is True,
         agent=video.agent is True,
     )
-    role = _decode_optional(payload.role, _role_name) or "participant"
+    role = _decode_optional(payload.role, _role_name) or _default_role(payload, video)
     if grants.room_admin and RANK[role] < RANK["moderator"]:
         role = "moderator"
+    if not video.room or sources == []:
+        _check_empty_limits(payload, video, role)
     issued_at = _decode_optional(payload.iat, _seconds) or _issued_at_by_nbf(payload, max_lifetime)
     # Most tokens have few optional claims, and a call for each missing one would double the time of this function.
     decided_at = None if payload.orig_iat is _NULL else _decode_optional(payload.orig_iat, _seconds)
@@ -371,7 +379,33 @@ def claims_of(
         has_default_metadata_grant=video.can_update_own_metadata is None,
         private=payload.palaver_login,
         key_digest=key_digest,
+        chosen=() if payload.palaver_chosen is _NULL else tuple(_decode_optional(payload.palaver_chosen, _texts) or ()),
     )
+
+
+def _default_role(payload: BaseJwtPayload, video: VideoGrants) -> Role:
+    """Return the role for a token without a known one. Raise ProtocolError token_invalid if its role may be meant as a limit.
+
+    Identity providers such as Supabase have their own claim `role`. Their tokens must state whether the holder may publish.
+    """
+    if payload.role not in _UNSET_ROLES and video.room_join and video.can_publish is None:
+        rule = f"it must be one of {', '.join(RANK)}; if it has another purpose, set video.canPublish to true or false"
+        raise _invalid_claims(rule, "$.role")
+    return "participant"
+
+
+def _check_empty_limits(payload: BaseJwtPayload, video: VideoGrants, role: Role) -> None:
+    """Raise ProtocolError token_invalid for an empty room or an empty list of sources that would limit nothing.
+
+    Some of LiveKit's SDKs, such as livekit-api 0.4 for Rust, write every grant, and these empty values for unset ones. An empty
+    room is therefore valid with grants that need no room, and an empty list in a token that has every grant or is a node's.
+    """
+    if video.room in (None, "") and (video.room_join or is_moderator(role)):
+        raise _invalid_claims("it is empty: name a room, or leave it out to open every room", "$.video.room")
+    is_unset = (video.hidden is not None and video.recorder is not None) or payload.orig_exp is not _NULL
+    if video.can_publish_sources == [] and video.room_join and video.can_publish is not False and not is_unset:
+        rule = "it is empty: set canPublish to false to allow no source, or leave it out to allow all"
+        raise _invalid_claims(rule, "$.video.canPublishSources")
 
 
 def _read_room_config(claim: Raw) -> RoomConfigClaim | None:
@@ -592,6 +626,7 @@ class TokenVerifier:
             "orig_iat": claims.decided_at or 0,
             "orig_exp": claims.original_expiry,
             **({"jti": claims.token_id} if claims.token_id else {}),
+            **({"palaver_chosen": claims.chosen} if claims.chosen else {}),
             **({"call": claims.call} if claims.call else {}),
             **({"roomConfig": msgspec.to_builtins(claims.room_config)} if claims.room_config else {}),
             **({"job": claims.job} if claims.job else {}),
@@ -864,6 +899,8 @@ class TokenExpiryManager:
         previous = session.token_claims or token
         if token.seen_at and previous.seen_at and token.original_expiry == previous.original_expiry:  # a renewal
             token = replace(token, seen_at=min(token.seen_at, previous.seen_at))
+        if previous.has_default_metadata_grant and not previous.grants.can_update_own_metadata:
+            token = token.without_default_metadata_grant()  # LiveKit's clients keep their default
         role, session.decision = decide_renewal(token, room.rules, participant, self.wall())
         claims = session.claims = session.decision.claims if session.decision else token
         room.set_grants(participant, claims.grants)

@@ -49,3 +49,7 @@ class JoinAuthorizationResponse(Params, forbid_unknown_fields=True):
     grants: JoinGrants | None = None
     name: Label | None = None
     attributes: Annotated[Attributes, Meta(description="Attributes to add or replace.")] = {}
+
+    def __post_init__(self) -> None:
+        if self.grants is not None and self.grants.can_publish_sources == () and self.grants.can_publish is not False:
+            raise ValueError("grants.canPublishSources is empty: to allow no source, set canPublish to false")

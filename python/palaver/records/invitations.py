@@ -20,7 +20,7 @@ from palaver.protocol.types import Role
 from palaver.records.replicated_store import ReplicatedEntryStore, VersionedEntry
 from palaver.records.write_queue import Change, durable
 from palaver.rooms.reserved import check_not_reserved
-from palaver.rooms.rights import RANK, Claims, Grants, is_moderator
+from palaver.rooms.rights import OWN_NAME, RANK, Claims, Grants, is_moderator
 from palaver.settings import LiveSettings
 
 ENTRY_KIND: Final = "invitation"
@@ -346,6 +346,8 @@ class Invitations:
             issued_at=record.made_at,
             decided_at=record.made_at,
             invitation=invitation.id,
+            has_default_metadata_grant=True,
+            chosen=(OWN_NAME,),  # the name in an invitation is a suggestion
         )
 
     def without_revoked_role(self, claims: Claims) -> Claims:

@@ -244,6 +244,10 @@ class WorkerClaim(Struct, frozen=True, array_like=True):
         return Claims(self.identity, 0.0, "", grants, "participant", token_id=self.token_id, decided_at=self.decided_at)
 
 
+OWN_NAME: Final = ""
+"""Entry of `Claims.chosen` for the display name. No attribute has this key."""
+
+
 class Claims(Struct, frozen=True):
     identity: str
     expires_at: float
@@ -269,7 +273,8 @@ class Claims(Struct, frozen=True):
     job: int = 0
     """Serial number of the job offer that an agent accepts by joining with this token; 0 for all other participants."""
     has_default_metadata_grant: bool = False
-    """Whether the token lacks the grant canUpdateOwnMetadata, so that `grants` has the node's default. Renewals omit it, too."""
+    """Whether the token lacks the grant canUpdateOwnMetadata, so that `grants` has a default, which never extends to
+    the values that the application has set. Renewals omit the grant, too."""
     worker: WorkerClaim | None = None
     """Worker that runs the agent of a job."""
     private: dict[str, str] | msgspec.UnsetType = msgspec.UNSET
@@ -280,6 +285,8 @@ class Claims(Struct, frozen=True):
     """Id of an agent's job. May be empty if `identity` is that id."""
     key_digest: str = ""
     """Digest of the key `key_id` that has verified the token. Empty without that id, and in claims from a node of release 0.8."""
+    chosen: tuple[str, ...] = ()
+    """Keys of the attributes, and OWN_NAME, whose values the holder has chosen or may choose although the claims have them."""
 
     @property
     def has_own_entry(self) -> bool:
@@ -295,6 +302,20 @@ class Claims(Struct, frozen=True):
     def original_expiry(self) -> float:
         """Expiry time of the token that the application issued, before any renewal by a node."""
         return self.expires_at if self.decided_end is None else self.decided_end
+
+    def is_signed(self, key: str) -> bool:
+        """Return whether the application has set an attribute, or with OWN_NAME the name, in the token or by an override."""
+        return (bool(self.name) if key == OWN_NAME else key in self.attributes) and key not in self.chosen
+
+    def may_choose(self, key: str) -> bool:
+        """Return whether the grants let the holder set an own attribute, or with OWN_NAME the name."""
+        return self.grants.can_update_own_metadata and not (self.has_default_metadata_grant and self.is_signed(key))
+
+    def without_default_metadata_grant(self) -> Claims:
+        """Return claims that have the grant canUpdateOwnMetadata only if the token states it, as at LiveKit's server."""
+        if not (self.has_default_metadata_grant and self.grants.can_update_own_metadata):
+            return self
+        return replace(self, grants=replace(self.grants, can_update_own_metadata=False))
 
     def wire_grants(self) -> dict[str, Any]:
         grants: dict[str, Any] = msgspec.to_builtins(self.grants)
@@ -354,6 +375,15 @@ def check_kind_unchanged(attributes: Mapping[str, str], changes: Mapping[str, st
         if name in changes and changes[name] != attributes.get(name):
             rule = f"the attribute {name} comes from the token, and participants cannot change it"
             raise ProtocolError("forbidden", rule, path="$.attributes")
+
+
+def check_may_choose(claims: Claims, keys: Iterable[str]) -> None:
+    """Raise ProtocolError forbidden unless a participant may change these own attributes, and with OWN_NAME its name."""
+    for key in keys:
+        if not claims.may_choose(key):
+            subject, path = ("your name", "$.name") if key == OWN_NAME else (f"the attribute {key}", "$.attributes")
+            rule = f"the application has set {subject}, and the token does not allow you to change it"
+            raise ProtocolError("forbidden", rule, need="canUpdateOwnMetadata", path=path)
 
 
 def has_dependent_kind(attributes: Mapping[str, str]) -> bool:
@@ -484,6 +514,7 @@ class ClaimOverrides(Struct, frozen=True):
         """Claims of the token with the overrides applied."""
         token = self.token
         changes = _given(self.grants)
+        assigned = self.attributes if self.name is None else {*self.attributes, OWN_NAME}
         return replace(
             token,
             role=self.role or token.role,
@@ -491,6 +522,7 @@ class ClaimOverrides(Struct, frozen=True):
             has_default_metadata_grant=token.has_default_metadata_grant and "can_update_own_metadata" not in changes,
             name=token.name if self.name is None else self.name,
             attributes={**token.attributes, **self.attributes},
+            chosen=tuple(key for key in token.chosen if key not in assigned),
         )
 
     def with_token(self, token: Claims) -> ClaimOverrides | None:

@@ -250,8 +250,8 @@ class AuthSettings(Struct, frozen=True, forbid_unknown_fields=True):
     ] = "refuse"
     can_update_own_metadata: Annotated[
         bool,
-        "Default of the grant canUpdateOwnMetadata. Use false, like LiveKit's server, if your application trusts participants' "
-        "names, metadata or attributes.",
+        "Whether guests, and tokens without the grant canUpdateOwnMetadata, may choose a name and attributes that the "
+        "application has not set. LiveKit's clients always need the grant.",
     ] = True
 
 

@@ -22,7 +22,7 @@ from palaver.protocol.types import LIVEKIT_KIND, MAX_TOKEN_BYTES, CallKind
 from palaver.records.session_ends import SessionEnds
 from palaver.rooms.participant import Participant
 from palaver.rooms.reserved import check_not_reserved
-from palaver.rooms.rights import RANK, Claims, is_moderator
+from palaver.rooms.rights import OWN_NAME, RANK, Claims, is_moderator
 from palaver.rooms.room import Room
 from palaver.rooms.session import SignalingSession
 from palaver.settings import LiveSettings
@@ -145,6 +145,7 @@ def _claims_at(destination: str, claims: Claims, participant: Participant) -> Cl
     role = min(claims.role, participant.role, key=RANK.__getitem__)
     room = destination if claims.grants.room else ""
     grants = replace(claims.grants, room=room, room_admin=claims.grants.room_admin and is_moderator(role))
-    return replace(
-        claims, role=role, grants=grants, name=participant.name, attributes=participant.attributes, room_config=None
-    )
+    name, attributes, held = participant.name, participant.attributes, participant.session.claims or claims
+    keys = (OWN_NAME, *attributes) if name else attributes
+    chosen = tuple(key for key in keys if not held.is_signed(key)) if claims.has_default_metadata_grant else ()
+    return replace(claims, role=role, grants=grants, name=name, attributes=attributes, chosen=chosen, room_config=None)

@@ -94,7 +94,7 @@ async def see_names_and_mutes(node: RunningNode, sdk: Sdk) -> None:
 
 async def change_name_metadata_and_attributes(node: RunningNode, sdk: Sdk) -> None:
     async with sdk() as lena, ours(node, "otto") as otto:
-        await join(lena, node, "lena")
+        await join(lena, node, "lena", grants={"canUpdateOwnMetadata": True})
         await lena.run("describe", "Lena L.", "a doctor", {"hand": "raised"})
         peer = next(iter(otto.room.peers.values()))
         await wait_until(lambda: peer.attributes.get("hand") == "raised", "Otto sees the attribute")

@@ -56,7 +56,9 @@ async def test_livekit_participant_has_the_kind_details_of_its_token_and_a_growi
             doors={"livekit": True}, webhooks={"urls": (hook.url,), "key": KEY_ID, "format": "livekit"}
         ) as node,
         api.LiveKitAPI(http_url(node), KEY_ID, SECRET) as server,
-        joined(node, token("camera", kind="bridge", kindDetails=["bridge_rtsp", "unknown"])) as camera,
+        joined(
+            node, token("camera", canUpdateOwnMetadata=True, kind="bridge", kindDetails=["bridge_rtsp", "unknown"])
+        ) as camera,
     ):
         own = (await receive(camera, "join")).join.participant
         await send(

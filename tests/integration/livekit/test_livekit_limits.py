@@ -24,7 +24,7 @@ async def test_display_name_has_256_bytes() -> None:
     async with (
         running_node(doors={"livekit": True}) as node,
         api.LiveKitAPI(http_url(node), KEY_ID, SECRET) as server,
-        joined(node, node.token("lena", ROOM, name="a" * 256)) as lena,
+        joined(node, node.token("lena", ROOM, name="a" * 256, canUpdateOwnMetadata=True)) as lena,
     ):
         assert (await receive(lena, "join")).join.participant.name == "a" * 256
         change = api.UpdateParticipantRequest(room=ROOM, identity="lena", name="b" * 256)

@@ -14,13 +14,14 @@ import pytest
 from aiohttp import WSServerHandshakeError
 from livekit import api
 from livekit.protocol.models import ClientInfo, DisconnectReason, ParticipantPermission, SubscriptionError
-from livekit.protocol.rtc import LeaveRequest, SignalResponse, StreamState
+from livekit.protocol.rtc import LeaveRequest, RequestResponse, SignalResponse, StreamState
 
 from harness.clients.entrances import LIVEKIT
 from harness.livekit.client import python_client
 from harness.livekit.raw_client import joined, receive, send
 from harness.livekit.scenarios import ROOM, join, ours
 from harness.livekit.server_api import call_api, server_token
+from harness.livekit.server_sdks import http_url
 from harness.processes.node import RunningNode, running_node
 from harness.processes.settings import KEY_ID, SECRET
 from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
@@ -88,16 +89,29 @@ async def test_livekit_join_response_gives_an_android_client_the_server_version_
 async def test_query_parameters_of_a_livekit_join_take_effect_or_are_refused(node: RunningNode) -> None:
     attributes = base64.urlsafe_b64encode(b'{"seat": "7", "empty": ""}').decode()
     path = f"/rtc?attributes={attributes}&client_protocol=1&capabilities=CAP_PACKET_TRAILER,CAP_OF_TOMORROW"
-    async with joined(node, node.token("ann", ROOM), path), joined(node, node.token("ben", ROOM)) as ben:
+    token = node.token("ann", ROOM, canUpdateOwnMetadata=True)
+    async with joined(node, token, path), joined(node, node.token("ben", ROOM)) as ben:
         (ann,) = (await receive(ben, "join")).join.other_participants
     assert (ann.attributes, ann.client_protocol) == ({"seat": "7"}, 1)
     assert ann.capabilities == [ClientInfo.CAP_PACKET_TRAILER]
-    restricted = node.token("cid", ROOM, canUpdateOwnMetadata=False)
+    restricted = node.token("cid", ROOM)
     for refused, status in ((path, 401), ("/rtc?attributes=x", 400), ("/rtc?publish=screen", 400)):
         with pytest.raises(WSServerHandshakeError) as error:
             async with joined(node, restricted, refused):
                 pass
         assert error.value.status == status
+
+
+async def test_livekit_client_without_the_grant_changes_no_name_metadata_or_attribute(node: RunningNode) -> None:
+    grants = api.VideoGrants(room_join=True, room=ROOM)
+    token = api.AccessToken(KEY_ID, SECRET).with_identity("eve").with_name("Eve").with_grants(grants).to_jwt()
+    async with joined(node, token) as eve, api.LiveKitAPI(http_url(node), KEY_ID, SECRET) as server:
+        assert not (await receive(eve, "join")).join.participant.permission.can_update_metadata
+        for change in {"name": "Dr. Lee"}, {"metadata": "host"}, {"attributes": {"admin": "true"}}:
+            await send(eve, update_metadata={**change, "request_id": 1})
+            assert (await receive(eve, "request_response")).request_response.reason == RequestResponse.NOT_ALLOWED
+        shown = await server.room.get_participant(api.RoomParticipantIdentity(room=ROOM, identity="eve"))
+    assert (shown.name, shown.metadata, shown.attributes) == ("Eve", "", {})
 
 
 async def test_refreshed_livekit_token_is_a_jwt_that_resumes_the_session(node: RunningNode) -> None:

@@ -153,10 +153,10 @@ async def test_new_token_of_an_sdk_without_dates_only_takes_permissions_away(
 
 
 async def test_livekit_participant_cannot_pose_as_an_agent_through_its_attributes(node: RunningNode) -> None:
-    as_agent = {"lk.kind": "agent"}
+    as_agent, token = {"lk.kind": "agent"}, node.token("ann", ROOM, canUpdateOwnMetadata=True)
     query = join_query(JoinRequest(participant_attributes=as_agent))
-    assert not await is_admitted(node.url, LIVEKIT, LIVEKIT.token(), query=query)
-    async with joined(node, node.token("ann", ROOM)) as ann:
+    assert not await is_admitted(node.url, LIVEKIT, token, query=query)
+    async with joined(node, token) as ann:
         await send(ann, update_metadata={"attributes": as_agent, "request_id": 1})
         assert (await receive(ann, "request_response")).request_response.reason == RequestResponse.NOT_ALLOWED
         async with joined(node, node.token("ben", ROOM)) as ben:

@@ -104,7 +104,7 @@ OTHERS: dict[str, dict[str, Any]] = {
 
 @pytest.mark.parametrize("claims", OTHERS.values(), ids=OTHERS)
 def test_third_party_token_claims_of_an_unexpected_type_are_ignored(claims: dict[str, Any]) -> None:
-    one = read(video={"room": "r", "roomJoin": True}, **claims)
+    one = read(video={"room": "r", "roomJoin": True, "canPublish": True}, **claims)
     assert (one.identity, one.role, one.grants.admits("r")) == (claims.get("sub", "alice"), "participant", True)
     assert not (one.grants.diag or one.grants.chaos or one.attributes)
     assert one.name == (claims.get("name") if isinstance(claims.get("name"), str) else "")

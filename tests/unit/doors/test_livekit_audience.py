@@ -32,6 +32,7 @@ def test_room_announces_a_viewer_before_its_data_and_lists_only_the_latest_sende
         assert packets.alice.take("peerJoined")[0]["identity"] == identity
         assert len(packets.payloads(packets.alice)) == number
         if identity == "hand":
+            viewer.call("refreshToken", token=packets.stage.token(identity, canUpdateOwnMetadata=True))
             viewer.call("updatePeer", attributes={"hand": "up"})
         packets.stage.advance(1)
     assert len(packets.payloads(packets.alice)) == 4

@@ -239,10 +239,10 @@ def test_new_undated_token_takes_granted_rights_away_and_gives_none_back(undated
 
 
 @pytest.mark.parametrize(
-    ("in_token", "allowed"), [([], ["camera", "microphone"]), (["camera", "screen"], ["camera"]), (["screen"], [])]
+    ("in_token", "allowed"), [(None, ["camera", "microphone"]), (["camera", "screen"], ["camera"]), (["screen"], [])]
 )
 def test_new_undated_token_gets_only_the_sources_that_the_change_allows_too(
-    undated: Meeting, in_token: list[str], allowed: list[str]
+    undated: Meeting, in_token: list[str] | None, allowed: list[str]
 ) -> None:
     undated.join(undated.issue())
     undated.change_grants(can_publish_sources=("camera", "microphone"))

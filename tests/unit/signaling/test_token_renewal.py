@@ -8,12 +8,15 @@ import hmac
 
 import jwt
 import pytest
+from msgspec.structs import replace
 
 from harness.processes.settings import KEY_ID, SECRET, node_settings
 from harness.simulation.plane import Client, Refusal, Stage
-from palaver.auth.tokens import NO_RENEWAL_LIMIT, mint_for_room
+from palaver.auth.tokens import NO_RENEWAL_LIMIT, mint, mint_for_room
 from palaver.features.agents.feature import Agents
 from palaver.features.recording.state import RecordingState
+from palaver.protocol.errors import ProtocolError
+from palaver.protocol.joins import JoinGrants
 from palaver.protocol.methods.invitation import CreateInvitation
 from palaver.records.bans import BanRecord
 from palaver.sharing.replica.snapshot import restore_room, take_snapshot
@@ -188,11 +191,8 @@ def test_session_that_the_node_has_authorized_outlasts_renewal_seconds_and_a_tak
     stage.advance(20_000)
     assert client.closed is None
     successor.now = stage.now
-    room = restore_room(take_snapshot(stage.plane.sessions.rooms["room"]), successor.plane.sessions, 0.0)
-    (session,) = successor.plane.sessions.sessions.values()
-    successor.plane.auth.token_expiry.schedule(session)
-    attached = successor.client(successor, 1, None, False)
-    successor.plane.messages.connected(attached, session.session_id, session.last_seq, room.id)
+    attached = take_over(stage, successor)
+    room = successor.plane.sessions.rooms["room"]
     successor.advance(20_000)
     assert attached.closed is None
     successor.plane.administration.ban(identity, "", None, "", OPERATOR)
@@ -253,6 +253,68 @@ def test_session_of_a_removed_key_ends_with_its_token_whatever_the_claims_say(
     assert client.closed is None
     stage.advance(11)
     assert client.closed == (4005, "the token has expired")
+
+
+def test_replaced_secret_gives_the_holder_of_an_old_token_no_new_one(stage: Stage) -> None:
+    mallory = stage.enter("mallory", role="owner")
+    replace_keys(stage, {KEY_ID: SECRET[::-1]})
+    with pytest.raises(Refusal, match="send a new token"):
+        mallory.call("refreshToken")
+    room = stage.plane.sessions.rooms["room"]
+    seat = room.participants[mallory.peer]
+    stage.plane.administration.set_grants(room, seat, JoinGrants(can_publish=False), OPERATOR)
+    with pytest.raises(ProtocolError, match="cannot sign"):
+        stage.plane.moves.authorize(room, seat, "other", None, OPERATOR)
+    stage.advance(3601)
+    assert [event.get("token") for event in mallory.take("youToken")] == [None]
+    assert mallory.closed == (4005, "the token has expired")
+
+
+@pytest.mark.parametrize("key_id", ["next", KEY_ID])
+def test_open_socket_of_a_withdrawn_key_joins_no_further_room(stage: Stage, key_id: str) -> None:
+    mallory = stage.connect(bearer=stage.token("mallory", "owner"))
+    replace_keys(stage, {key_id: SECRET[::-1]})
+    with pytest.raises(Refusal, match="removed or replaced"):
+        mallory.join("other")
+
+
+def test_token_of_the_new_secret_is_renewed_again(stage: Stage, alice: Client) -> None:
+    replace_keys(stage, {KEY_ID: SECRET[::-1]})
+    alice.call("refreshToken", token=mint(KEY_ID, SECRET[::-1], identity="alice", now=stage.now + EPOCH))
+    stage.advance(7200)
+    assert alice.closed is None
+
+
+def take_over(stage: Stage, successor: Stage) -> Client:
+    """Move the room with its only participant to another node, and return that participant's connection there."""
+    room = restore_room(take_snapshot(stage.plane.sessions.rooms["room"]), successor.plane.sessions, 0.0)
+    (session,) = successor.plane.sessions.sessions.values()
+    successor.plane.auth.token_expiry.take_over(session)
+    attached = successor.client(successor, 1, None, False)
+    successor.plane.messages.connected(attached, session.session_id, session.last_seq, room.id)
+    return attached
+
+
+@pytest.mark.parametrize("secret", [SECRET, SECRET[::-1]])
+def test_node_that_takes_over_renews_only_with_the_same_secret(stage: Stage, alice: Client, secret: str) -> None:
+    successor = Stage(node_settings(auth={"keys": {KEY_ID: secret}}))
+    attached = take_over(stage, successor)
+    successor.advance(3700)
+    assert (attached.closed is None) == (secret == SECRET)
+
+
+def test_session_from_a_node_without_key_digests_is_renewed_until_the_secret_is_replaced(
+    stage: Stage, alice: Client
+) -> None:
+    (session,) = stage.plane.sessions.sessions.values()
+    session.claims = replace(session.claims, key_digest="")
+    successor = Stage(stage.settings)
+    attached = take_over(stage, successor)
+    successor.advance(3700)
+    assert attached.closed is None
+    replace_keys(successor, {KEY_ID: SECRET[::-1]})
+    successor.advance(3700)
+    assert attached.closed == (4005, "the token has expired")
 
 
 def test_invited_guest_stays_after_all_keys_are_replaced(stage: Stage) -> None:

@@ -154,7 +154,7 @@ def _join_request_of(request: AdmittedRequest) -> JoinRequest:
     join_request, fields = read_join_request(request.head.query)
     request.charge_items(fields)
     add_browser(join_request.client_info, request.head.header("user-agent"))
-    claims = request.claims
+    claims = request.claims.without_default_metadata_grant()
     sets_profile = not join_request.reconnect and (join_request.metadata or join_request.participant_attributes)
     if sets_profile and not may_update_itself(claims.grants, claims.role):
         raise HttpError(HTTPStatus.UNAUTHORIZED, "metadata and attributes need the grant `canUpdateOwnMetadata`")

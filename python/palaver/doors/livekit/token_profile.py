@@ -14,7 +14,7 @@ class TokenProfile:
     """Name and attributes for a client's refreshed tokens. SDKs join with such a token after a full reconnect.
 
     Applications trust what a token says. A participant's own changes therefore count only if its token grants
-    `canUpdateOwnMetadata` explicitly, and not if the participant has that right by the node's default.
+    `canUpdateOwnMetadata` explicitly, and not if the participant has that right as a moderator.
     """
 
     def __init__(self, claims: Claims) -> None:

@@ -25,6 +25,7 @@ from palaver.protocol.methods.session import EMPTY, Empty
 from palaver.protocol.webhooks import WebhookMessage
 from palaver.rooms.chat_rules import MESSAGES_PER_SECOND
 from palaver.rooms.participant import Participant
+from palaver.rooms.rights import OWN_NAME, check_kind_unchanged, check_may_choose
 from palaver.rooms.room import Room
 from palaver.rooms.session import SignalingSession
 from palaver.rooms.session_manager import SessionManager
@@ -153,6 +154,10 @@ class ConversationHandler:
         elif not may_update_itself(actor.grants, actor.role):
             rule = "the token does not allow you to change your name or attributes"
             raise ProtocolError("forbidden", rule, need="canUpdateOwnMetadata")
+        elif not actor.is_moderator and (claims := actor.session.claims) is not None:
+            check_kind_unchanged(actor.attributes, params.attributes)  # no grant would allow that change
+            changed = [key for key, value in params.attributes.items() if value != actor.attributes.get(key)]
+            check_may_choose(claims, changed if params.name in (None, actor.name) else [OWN_NAME, *changed])
         return self.administration.update_peer(room, target, params, participant_as_principal(actor))
 
     def update_room(self, message: Message, params: UpdateRoom) -> RoomVersionResult:

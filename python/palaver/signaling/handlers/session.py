@@ -48,6 +48,7 @@ from palaver.rooms.event_dispatcher import ChatHistory
 from palaver.rooms.participant import Participant
 from palaver.rooms.reserved import REGISTRY
 from palaver.rooms.rights import (
+    OWN_NAME,
     ClaimOverrides,
     Claims,
     check_kind_unchanged,
@@ -165,6 +166,8 @@ class SessionHandler:
         if isinstance(claims := self.auth.claims_of(message, params.token), Wait):
             return claims
         claims.grants.check_room(params.room)
+        if params.data_packets:  # the mark of LiveKit's clients
+            claims = claims.without_default_metadata_grant()
         if session.state != "joined" and not (self.is_here(params.room) or self._claim_locally(params.room)):
             return Forward(params.room)
         open_room = self.sessions.rooms.get(params.room)
@@ -253,16 +256,14 @@ class SessionHandler:
         rules = self.sessions.rules_at(params.room)
         decision = decision or rules.role_revocations.overrides_of(claims)
         effective = claims if decision is None else decision.claims
-        may_set_name = effective.grants.can_update_own_metadata or is_moderator(
-            self.sessions.role_at(params.room, claims)
-        )
+        name, attributes = self._chosen_profile(params, claims, effective)
         request = JoinRequest(
             session,
             effective,
             params.room,
             self.sessions.new_id("p"),
-            (params.name or None) if may_set_name else None,
-            params.attributes if may_set_name else None,
+            name,
+            attributes,
             params.subscribe,
             params.on_duplicate if earlier_session is None else "replace",
             self.streams.kind_of_call(claims.call or (params.call and self._allowed_call(effective, params))),
@@ -303,6 +304,17 @@ class SessionHandler:
         hinders_feature = params.call == "p2p" and any(feature.needs_media for feature in self.features)
         needs_moderator = claims.invitation or hinders_feature
         return None if needs_moderator and not is_moderator(self.sessions.role_at(params.room, claims)) else params.call
+
+    def _chosen_profile(
+        self, params: Join, token: Claims, effective: Claims
+    ) -> tuple[str | None, dict[str, str] | None]:
+        """Return the name and the attributes of a join request, without those that the client may not choose."""
+        name, given = params.name or None, params.attributes
+        attributes = given and {key: value for key, value in given.items() if effective.may_choose(key)}
+        allowed = name if name and effective.may_choose(OWN_NAME) else None, attributes
+        if allowed == (name, given) or is_moderator(self.sessions.role_at(params.room, token)):
+            return name, given
+        return allowed
 
     def _admit(self, message: Message, request: JoinRequest, room: Room | None) -> Wait | None:
         """Return a wait if the node is too busy for a newcomer. Those with a seat, or for a reserved room, always pass."""

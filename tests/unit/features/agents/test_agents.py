@@ -25,7 +25,12 @@ class Office(Stage):
     def __init__(self, settings: Settings | None = None) -> None:
         super().__init__(settings)
         self.dispatcher = AgentDispatcher(
-            LiveSettings(self.settings), self.plane.sessions, lambda: self.now, lambda: self.now + 1_700_000_000, None
+            LiveSettings(self.settings),
+            self.plane.sessions,
+            lambda: self.now,
+            lambda: self.now + 1_700_000_000,
+            None,
+            is_key_withdrawn=self.plane.verifier.is_key_withdrawn,
         )
         self.frozen: set[Client] = set()
         self.reporting: list[Client] = []
@@ -532,3 +537,12 @@ def test_unnamed_livekit_agent_workers_get_a_job_per_room_participant_or_publish
     bob.call("leave")
     office.run(0.1)
     assert list_jobs() == [(PARTICIPANT_AGENT, "cem"), (ROOM_AGENT, "")]
+
+
+def test_worker_of_a_replaced_secret_gets_no_job(office: Office) -> None:
+    worker = office.worker("mallory")
+    office.plane.prepare(node_settings(auth={"keys": {KEY_ID: SECRET[::-1]}}))()
+    office.request()
+    office.run(2)
+    assert not worker.take("jobOffered")
+    assert worker.closed is not None and "removed or replaced" in worker.closed[1]

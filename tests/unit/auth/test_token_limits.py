@@ -1,0 +1,79 @@
+"""Tokens from other libraries: a node refuses a limit that would limit nothing, but not the defaults of LiveKit's SDKs."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import jwt
+import pytest
+
+from harness.processes.settings import KEY_ID, SECRET
+from harness.simulation.plane import Refusal, Stage
+from palaver.protocol.codec import JSON
+from palaver.protocol.errors import ProtocolError
+from palaver.protocol.joins import JoinAuthorizationResponse
+
+pytestmark = pytest.mark.untimed
+
+RUST_DEFAULTS: dict[str, Any] = {
+    **dict.fromkeys(("roomCreate", "roomList", "roomRecord", "roomAdmin", "roomJoin"), False),
+    **dict.fromkeys(("canUpdateOwnMetadata", "ingressAdmin", "hidden", "recorder"), False),
+    **dict.fromkeys(("canPublish", "canSubscribe", "canPublishData"), True),
+    **{"room": "", "destinationRoom": "", "canPublishSources": []},
+}
+"""Grants that `VideoGrants::default()` of the crate livekit-api 0.4.23 writes."""
+JOIN = {"room": "room", "roomJoin": True}
+
+
+def sign(stage: Stage, video: dict[str, Any], **claims: Any) -> str:
+    expiry = int(stage.plane.wall()) + 600
+    return jwt.encode({"iss": KEY_ID, "sub": "ada", "exp": expiry, "video": video, **claims}, SECRET, "HS256")
+
+
+@pytest.mark.parametrize(
+    ("video", "role", "claim"),
+    [
+        (JOIN | {"room": None}, None, "video.room"),
+        (JOIN | {"room": ""}, None, "video.room"),
+        (RUST_DEFAULTS | {"roomJoin": True}, None, "video.room"),
+        ({"room": None, "roomAdmin": True}, None, "video.room"),
+        ({"room": ""}, "owner", "video.room"),
+        (JOIN, "viewer", "role"),
+        (JOIN, ["observer"], "role"),
+        (JOIN | {"canPublishSources": []}, None, "video.canPublishSources"),
+        (JOIN | {"canPublishSources": [], "canPublish": True}, None, "video.canPublishSources"),
+    ],
+)
+def test_node_refuses_an_empty_room_an_unknown_role_and_an_empty_list_of_sources(
+    stage: Stage, video: dict[str, Any], role: object, claim: str
+) -> None:
+    with pytest.raises(Refusal, match=rf"token_invalid.*`\$\.{claim}`"):
+        stage.connect().join(token=sign(stage, video, role=role))
+
+
+@pytest.mark.parametrize(
+    ("video", "claims", "can_publish"),
+    [
+        (RUST_DEFAULTS | JOIN, {}, True),
+        ({"roomJoin": True}, {"role": ""}, True),
+        (JOIN | {"canPublishSources": [], "canPublish": False}, {}, False),
+        (JOIN | {"canPublishSources": []}, {"orig_exp": 10**11}, True),  # as nodes write for agents
+        (JOIN | {"canPublish": True}, {"role": "authenticated"}, True),
+        (JOIN | {"canPublish": False}, {"role": "viewer"}, False),
+    ],
+)
+def test_unambiguous_token_joins(
+    stage: Stage, video: dict[str, Any], claims: dict[str, Any], can_publish: bool
+) -> None:
+    you = stage.connect().join(token=sign(stage, video, **claims))["you"]
+    assert (you["role"], you["grants"]["canPublish"]) == ("participant", can_publish)
+
+
+@pytest.mark.parametrize("grant", ["roomCreate", "roomList", "roomRecord", "ingressAdmin"])
+def test_server_token_of_the_rust_sdk_needs_no_room(stage: Stage, grant: str) -> None:
+    assert not stage.plane.auth.verify_server(sign(stage, RUST_DEFAULTS | {grant: True}, sub="")).grants.room
+
+
+def test_answer_of_the_application_with_an_empty_list_of_sources_is_invalid() -> None:
+    with pytest.raises(ProtocolError, match="canPublishSources is empty"):
+        JSON.decode_object(b'{"admit": true, "grants": {"canPublishSources": []}}', JoinAuthorizationResponse)
