@@ -114,11 +114,10 @@ export declare const ANY_ROOM: unique symbol;
  * Create a token that admits an identity to a room, or with `ANY_ROOM` to every room. An example is `makeToken("prod", SECRET, "ada",
  * "demo", { canPublish: false })`.
  *
- * Warns on the console if the room is empty, which also opens every room, and of names and values that nodes ignore. Rejects without a
- * secret or identity, and for a name that looks like a misspelled grant or claim.
+ * Rejects with a PalaverError without a secret, identity or room, and for names and values that would not have their apparent effect.
  */
 export declare function makeToken(keyId: string, secret: string, identity: string, room: string | typeof ANY_ROOM, options?: TokenOptions): Promise<string>;
-/** @deprecated The token may allow more than intended. Pass a room or `ANY_ROOM`, and only `TokenOptions`, with private claims in `claims`. */
+/** @deprecated The call may be rejected. Pass a room or `ANY_ROOM`, and only `TokenOptions`, with private claims in `claims`. */
 export declare function makeToken(keyId: string, secret: string, identity: string, room?: string | typeof ANY_ROOM, options?: Claims & {
     seconds?: number | undefined;
 }): Promise<string>;

@@ -42,6 +42,10 @@ const GRANTS = new Map([
 ].flatMap((grant) => [[grant, grant], [grant.replace(/[A-Z]/g, (capital) => `_${capital.toLowerCase()}`), grant]]));
 async function makeToken(keyId, secret, identity, room = "", options = {}) {
     const { seconds = 3600, video: grants = {}, ...more } = options;
+    if (typeof options !== "object")
+        throw new palaver_errors_js_1.PalaverError("the fifth argument must be an object, such as { seconds: 600 }", "invalid_params");
+    if (!Number.isFinite(seconds))
+        throw new palaver_errors_js_1.PalaverError("the option seconds must be a number", "invalid_params");
     if (!secret || !identity)
         throw new palaver_errors_js_1.PalaverError("a token needs a secret and an identity", "invalid_params");
     const now = Math.floor(Date.now() / 1000);
@@ -62,12 +66,9 @@ async function makeToken(keyId, secret, identity, room = "", options = {}) {
             throw new palaver_errors_js_1.PalaverError(`there is no claim ${name}; did you mean ${suggestion}?`, "invalid_params");
     }
     const payload = { iss: keyId, sub: identity, iat: now, exp: now + seconds, ...claims, video };
-    if (typeof options !== "object")
-        warnCaller("the fifth argument must be an object, such as { seconds: 600 }");
-    if (typeof seconds !== "number")
-        warnCaller("the token has another lifetime than intended; the option seconds must be a number");
-    for (const mistake of findMistakes(given, JSON.parse((0, palaver_text_js_1.toJson)(payload))))
-        warnCaller(mistake);
+    const mistakes = [...findMistakes(given, JSON.parse((0, palaver_text_js_1.toJson)(payload)))];
+    if (mistakes.length)
+        throw new palaver_errors_js_1.PalaverError(mistakes.join("\n"), "invalid_params");
     const signed = [{ alg: "HS256", typ: "JWT" }, payload].map((part) => base64url(bytesOf((0, palaver_text_js_1.toJson)(part)))).join(".");
     return `${signed}.${await sign(signed, secretVariants(secret)[0])}`;
 }
@@ -290,10 +291,10 @@ function* findMistakes(given, payload) {
     if (video.roomAdmin === true && ["presenter", "participant", "observer"].includes(payload.role))
         yield `roomAdmin makes a moderator of the role ${payload.role}; to keep the role, leave out that grant`;
     if (video.canPublishSources?.length === 0 && video.canPublish !== false)
-        yield "an empty canPublishSources allows all sources; to allow none, set canPublish to false";
+        yield "canPublishSources is empty; to allow no source, set canPublish to false";
     if (!video.room) {
         if (given[0]?.[1] !== exports.ANY_ROOM)
-            yield `the token opens every room; set ${describeArgument("room")} to a name, or to ANY_ROOM if you mean that`;
+            yield `the room is missing; set ${describeArgument("room")} to a name, or to ANY_ROOM to open every room`;
     }
     else if (typeof video.room !== "string")
         yield `nodes refuse the token; ${describeArgument("room")} must be a string`;
@@ -307,7 +308,7 @@ function* checkValue(path, value, shape) {
         if (shape.has(value))
             return;
         const suggestion = typeof value === "string" && closest(value.toLowerCase(), [...shape]);
-        yield `nodes ignore ${path}, which must be one of ${[...shape].join(", ")}${suggestion ? `; did you mean ${suggestion}?` : ""}`;
+        yield `${path} must be one of ${[...shape].join(", ")}${suggestion ? `; did you mean ${suggestion}?` : ""}`;
     }
     else if (expected !== typeOf(value)) {
         yield `nodes ignore ${isInConfig ? `all of roomConfig because of ${path}` : path}, which must be ${expected}`;
@@ -354,19 +355,6 @@ function lookUp(name, meanings) {
     const fold = (word) => word.replaceAll("_", "").toLowerCase();
     const folded = new Map(meanings.map(([word, meaning]) => [fold(word), meaning]));
     return folded.get(closest(fold(name), [...folded.keys()]) ?? "");
-}
-const MAX_SHOWN_WARNINGS = 1000;
-const shownWarnings = new Set();
-function warnCaller(mistake) {
-    const trace = {};
-    Error.captureStackTrace?.(trace, makeToken);
-    const warning = [`makeToken: ${mistake}`, ...String(trace.stack).split("\n").slice(1, 2)].join("\n");
-    if (shownWarnings.has(warning))
-        return;
-    if (shownWarnings.size >= MAX_SHOWN_WARNINGS)
-        shownWarnings.clear();
-    shownWarnings.add(warning);
-    console.warn(warning);
 }
 function closest(name, names) {
     const rated = names.map((candidate) => [(2 * commonLength(candidate, name)) / (candidate.length + name.length), candidate]);
