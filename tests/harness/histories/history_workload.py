@@ -7,7 +7,7 @@ import random
 from harness.histories.history import History
 from harness.histories.history_call import Call
 from harness.histories.history_faults import FaultInjector
-from harness.histories.history_judge import LOCK_SPREAD_SECONDS
+from harness.histories.history_judge import SPREAD_SECONDS
 from harness.histories.history_testbed import Scenario, Testbed
 
 
@@ -24,7 +24,7 @@ async def record_histories(testbed: Testbed, scenario: Scenario) -> list[History
     for name in scenario.faults:
         for call in calls:
             call.start()
-        await testbed.sleep(LOCK_SPREAD_SECONDS + rng.uniform(0.0, 1.0))
+        await testbed.sleep(SPREAD_SECONDS + rng.uniform(0.0, 1.0))
         outage = await faults.inject(name)
         await testbed.sleep(rng.choice([0.0, 0.3, 1.5]))
         await _audit(testbed, calls)

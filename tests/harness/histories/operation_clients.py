@@ -24,7 +24,7 @@ from typing import Any, Final, NamedTuple
 
 from harness.deployment.stateful_set import Pod, StatefulSet
 from harness.histories.history import DISCONNECTIONS, SESSION_LOSSES, Grant, History, Request, Seen
-from harness.histories.history_judge import LOCK_SPREAD_SECONDS, Violation
+from harness.histories.history_judge import SPREAD_SECONDS, Violation
 from harness.histories.history_testbed import Failed
 from harness.histories.real_histories import ClientSession, failure_of
 from harness.processes.settings import KEY_ID, SECRET
@@ -296,7 +296,7 @@ class Clients:
             await session.call("kickUser", identity=banned, ban={"scope": "all", "ttlS": 86_400})
             history.decisions.append(Request("moderator", "lock", True, sent, self.now(), None))
             self._lobby.decisions.append(Request("moderator", "ban", banned, sent, self.now(), None))
-            await asyncio.sleep(LOCK_SPREAD_SECONDS)
+            await asyncio.sleep(SPREAD_SECONDS)
             self._restrictions.append(Restriction(self.now(), history, banned))
             await self._listen(session, "moderator", history)
 
