@@ -18,6 +18,7 @@ async def main() -> None:
             return position
 
         client.answer("drive", drive)
+        client.on("absence", lambda event: client.resume_sending())  # nobody is there to ask
         await client.publish(TestPicture())  # a real robot sends its camera
         async for event in client.events():
             if event.name in ("leaseTaken", "leaseEnded"):

@@ -7,6 +7,6 @@ export type { CallEvents, Local, MissingTrack, ReceiveOptions, Source, TrackOf, 
 export type * from "./protocol.js";
 export type { CallState, Camera, Kind, Participant } from "./palaver-call-state.js";
 export type { Limits, MissingReason, VideoPolicy } from "./palaver-subscriptions.js";
-export { watchAbsence } from "./palaver-absence.js";
+export { watchAbsence, type AbsenceReason } from "./palaver-absence.js";
 export { Viewer } from "./palaver-viewer.js";
 export type { CallStats, Line, Quality } from "./palaver-stats.js";

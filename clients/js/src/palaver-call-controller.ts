@@ -1,6 +1,6 @@
 /** Controller of a whole call, from the waiting room to leaving. Shared by the React hook, `<palaver-call>` and the meeting page. */
 
-import { watchAbsence } from "./palaver-absence.js";
+import { watchAbsence, type AbsenceReason } from "./palaver-absence.js";
 import type { CallState, Participant } from "./palaver-call-state.js";
 import { prepareConnections, type Call, type ReceiveOptions, type Source } from "./palaver-call.js";
 import { Chat, type ChatMessage } from "./palaver-chat.js";
@@ -44,7 +44,7 @@ export interface View extends Pick<CallState, "participants" | "recorded" | "aud
   /** Available microphones, cameras and speakers. */
   options: DeviceOptions;
   /** Question for the user, after the call has turned `sources` off by itself. Ends with `confirmDevices`, or when a source is turned on. */
-  absence: { reason: "away" | "strangers"; sources: (Device | "screen")[] } | null;
+  absence: { reason: AbsenceReason; sources: (Device | "screen")[] } | null;
 }
 
 /** Initial view, used before a call and for server-side rendering. */
@@ -86,7 +86,7 @@ export class CallController extends Emitter<CallControllerEvents> {
       devices.on("problem", ({ error, missing }) => this.#update({ problem: error.reason ? error : noDeviceError(missing, error) })),
       devices.on("options", (options) => this.#update({ options })),
       devices.watch(),
-      watchAbsence(client, (reason) => this.#onAbsence(reason)),
+      watchAbsence(client, (reason) => this.#media || this.#closePreview(reason)), // a call mutes its own tracks
       client.on("youRole", () => this.#update({})), // new grants change `maySend`, which is not part of the view
       client.on("state", ({ state, error = null }) => {
         if (state === "closed") this.#end(this.#hasLeft ? null : error);
@@ -126,10 +126,10 @@ export class CallController extends Emitter<CallControllerEvents> {
     if (state !== this.view.state || (problem && causeOf(problem) !== causeOf(this.view.problem))) this.#update({ state, problem });
   }
 
-  #onAbsence(reason: "away" | "strangers"): void {
-    const sources = [...this.#activeDevices, ...(this.call?.local.has("screen") ? (["screen"] as const) : [])];
-    if (this.#media) this.#media.publisher.turnOff();
-    else this.devices.close();
+  /** Close the devices after an absence before the join, as in the waiting room. */
+  #closePreview(reason: AbsenceReason): void {
+    const sources = this.#activeDevices;
+    this.devices.close();
     if (sources.length > 0) this.#update({ absence: { reason, sources } });
   }
 
@@ -157,6 +157,8 @@ export class CallController extends Emitter<CallControllerEvents> {
       if (error.reason === "other_call") this.#startCall(this.#stopCall()); // the room was recreated with the other kind of call
       else this.#update({ problem: error });
     });
+    call.on("absence", ({ reason, sources }) =>
+      this.#update({ absence: { reason, sources: sources.filter((source) => source !== "screenAudio") } }));
     call.on("state", ({ participants, recorded, audience }) => {
       if (participants === this.view.participants && recorded === this.view.recorded && audience === this.view.audience) return;
       for (const device of DEVICES) if (call.local.has(device)) rememberSwitch(device, participants[0]?.on[device] === true);

@@ -3,6 +3,7 @@
  * local tracks and announces them in the room as producers.
  */
 
+import { watchAbsence, type AbsenceReason } from "./palaver-absence.js";
 import { preferRedundancy, withAudioNack, withStereo } from "./palaver-audio.js";
 import { CallStateTracker, SOURCES, tracksOf, type CallState, type Kind } from "./palaver-call-state.js";
 import { Emitter } from "./palaver-emitter.js";
@@ -63,6 +64,8 @@ export interface CallEvents {
   missing: { tracks: readonly MissingTrack[] };
   /** The node has closed one of your tracks, because a moderator ended the track or you lost the permission to send the source. */
   unpublished: { source: Source };
+  /** The call has muted `sources`, because other people may be listening now. They stay muted until `resumeSending` or `setMuted`. */
+  absence: { reason: AbsenceReason; sources: Source[] };
   problem: { error: any };
   /** Participants, their tracks, active speakers or the recording state have changed. Carries a new immutable snapshot. */
   state: CallState;
@@ -279,15 +282,15 @@ export class Transport {
   async isPathLost(isSilent: boolean): Promise<boolean> {
     if (!this.isAnswered || this.pc.signalingState !== "stable") return false;
     if (isSilent || this.pc.connectionState !== "connected") return true;
-    const before = await this.#receivedBytes();
+    const before = await this.received(["bytesReceived"]);
     await new Promise((done) => setTimeout(done, SILENT_MS));
-    return this.pc.connectionState !== "connected" || (await this.#receivedBytes()) === before;
+    return this.pc.connectionState !== "connected" || (await this.received(["bytesReceived"])) === before;
   }
 
-  async #receivedBytes(): Promise<number> {
-    let bytes = 0;
-    for (const { type, bytesReceived = 0 } of (await this.pc.getStats()).values()) if (type === "candidate-pair") bytes += bytesReceived;
-    return bytes;
+  /** Return the sum of these counters over all ICE candidate pairs. */
+  protected async received(counters: readonly string[]): Promise<number> {
+    const pairs = [...(await this.pc.getStats()).values()].filter(({ type }) => type === "candidate-pair");
+    return pairs.flatMap((pair) => counters.map((counter) => pair[counter] ?? 0)).reduce((sum, count) => sum + count, 0);
   }
 
   close(): void {
@@ -310,6 +313,8 @@ export class Call extends Emitter<CallEvents> {
   /** Remote tracks that do not fit within the limits. The call receives each of them as soon as there is room. */
   missing: readonly MissingTrack[] = [];
   #cleanups: (() => void)[] = [];
+  /** Local tracks that an absence has muted, and that nobody has muted or unmuted since. */
+  #mutedByAbsence = new WeakSet<Local>();
   #meter = new StatsMeter();
   /** Rounded values of the last quality report that the node has accepted. */
   #reported = "";
@@ -320,6 +325,7 @@ export class Call extends Emitter<CallEvents> {
   constructor(readonly client: Palaver) {
     super();
     this.state = new CallStateTracker(this);
+    this.#cleanups.push(watchAbsence(client, (reason) => this.#onAbsence(reason))); // ahead of the listeners that restore media
     this.listen({
       youMuted: ({ producers }) => this.#setModeratorMute(producers, true),
       producerResumed: ({ id }) => this.#setModeratorMute([id], false),
@@ -334,6 +340,27 @@ export class Call extends Emitter<CallEvents> {
       network?.addEventListener?.(change, restore);
       this.#cleanups.push(() => network?.removeEventListener?.(change, restore));
     }
+  }
+
+  /** Mute all local tracks, also those that a moderator holds and could release. Report the tracks that others could receive. */
+  #onAbsence(reason: AbsenceReason): void {
+    const sources: Source[] = [];
+    for (const source of SOURCES) {
+      const local = this.local.get(source);
+      if (!local || local.muted) continue;
+      const wasSent = local.track.enabled && !local.held;
+      this.setMuted(source, true).catch(() => {}); // the track is disabled even if the node cannot be told
+      if (!wasSent) continue;
+      sources.push(source);
+      this.#mutedByAbsence.add(local);
+    }
+    if (sources.length > 0) this.emit("absence", { reason, sources });
+  }
+
+  /** Unmute the tracks that an absence has muted. Never rejects: failures are emitted as `problem`. */
+  async resumeSending(): Promise<void> {
+    const muted = [...this.local.values()].filter((local) => this.#mutedByAbsence.has(local));
+    await Promise.all(muted.map(({ source }) => this.setMuted(source, false).catch((error) => this.problem(error))));
   }
 
   /** Start the periodic check for incoming RTP, which detects a lost network early, and the quality reports. */
@@ -522,11 +549,17 @@ export class Call extends Emitter<CallEvents> {
   async setMuted(source: Source, muted: boolean): Promise<boolean> {
     const local = this.local.get(source);
     if (!local) return false;
+    this.#mutedByAbsence.delete(local);
     local.muted = muted;
     local.track.enabled = !muted;
     this.#localChanged();
-    if (!local.producer) return !muted;
-    const { paused } = await this.client.call(muted ? "pauseProducer" : "resumeProducer", { id: local.producer });
+    const id = local.producer;
+    if (!id) return !muted;
+    const reply = await this.client.call(muted ? "pauseProducer" : "resumeProducer", { id }).catch((error) => {
+      if (local.producer === id) throw error;
+    });
+    if (!reply) return !muted; // a new session has announced the track again, in its current state
+    const { paused } = reply;
     local.held = paused.moderator;
     this.#localChanged();
     return !(paused.self || paused.moderator);

@@ -1,5 +1,6 @@
 /** Publishing, muting and switching of the local microphone, camera and screen during a call. */
 
+import { watchAbsence } from "./palaver-absence.js";
 import { SpeechReporter, watchLevel } from "./palaver-audio-level.js";
 import type { Call, Source, Tracks } from "./palaver-call.js";
 import { DEVICES, mediaDevices, type Device, type Devices } from "./palaver-devices.js";
@@ -35,6 +36,7 @@ export class DevicePublisher {
           if (local && !local.muted && producers.includes(local.producer)) void this.#enqueue(source, () => this.#mute(source));
         }
       }),
+      watchAbsence(call.client, () => this.#releaseDevices()), // also without a published track, when the call emits nothing
       call.on("unpublished", ({ source }) => this.#stopTrack(source)),
       call.on("state", () => this.#adoptReplacements()),
       call.on("connection", () => this.#speech.reset()),
@@ -75,10 +77,10 @@ export class DevicePublisher {
     });
   }
 
-  /** Stop sending at once, ahead of queued operations. Devices that are still opening stay off. */
-  turnOff(): void {
+  /** Close the camera and the screen, which the call has muted after an absence. Devices that are still opening stay off. */
+  #releaseDevices(): void {
     this.devices.close(DEVICES.filter((source) => !this.call.local.has(source)));
-    for (const source of DEVICES) this.#mute(source).catch(() => {}); // the producer may have ended with its session
+    this.#closeCamera();
     void this.#stopSharing();
   }
 
@@ -133,14 +135,18 @@ export class DevicePublisher {
     else this.#screenTracks[source]?.stop();
   }
 
-  /**
-   * Mute a source. Close a muted camera, so that its indicator light turns off. The camera stays open while the call sends a synthetic
-   * track of the application, which may be computed from the camera and could not be restored.
-   */
   async #mute(source: Device): Promise<void> {
     const muted = this.call.setMuted(source, true);
-    if (source === "camera" && !this.#foreignTrack(source)) this.devices.close([source]);
+    if (source === "camera") this.#closeCamera();
     await muted;
+  }
+
+  /**
+   * Close the muted camera, so that its indicator light turns off. The camera stays open while the call sends a synthetic track of the
+   * application, which may be computed from the camera and could not be restored.
+   */
+  #closeCamera(): void {
+    if (!this.#foreignTrack("camera")) this.devices.close(["camera"]);
   }
 
   async #unmute(source: Device): Promise<void> {

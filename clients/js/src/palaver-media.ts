@@ -6,6 +6,7 @@
  *     call.on("trackEnded", ({ peer, source, producer }) => …);
  *     call.on("connection", ({ peer, state }) => …); // peer is null in a MediaNodeCall
  *     call.on("unpublished", ({ source }) => …);     // a moderator has ended one of your tracks
+ *     call.on("absence", ({ reason, sources }) => …); // your tracks were muted: ask the user, then call.resumeSending()
  *     call.on("problem", ({ error }) => …);
  *     call.start();
  *     await call.publish({ microphone: audioTrack, camera: videoTrack });   // either may be missing, or come later

@@ -15,6 +15,13 @@ const RESTART_MS = 60_000;
 /** Extra delay before the answerer restarts a failed connection, in ms, so that the offerer can restart the connection first. */
 const ANSWERER_DELAY_MS = 5000;
 
+/**
+ * Time without any packet after which the connection to a peer is replaced, in ms (RFC 7675 § 5.1). A browser that wakes up sends before its
+ * page can mute, so the connection must be gone by the time that counts as an absence.
+ */
+const PEER_SILENT_MS = 30_000;
+const SILENCE_CHECK_MS = 1000;
+
 /** Return the certificate fingerprint of a description. Each connection has a certificate of its own (RFC 8827 § 6.5). */
 const fingerprintOf = (sdp: string): string => /^a=fingerprint:.*/m.exec(sdp)?.[0] ?? "";
 
@@ -67,6 +74,7 @@ class PeerConnection extends Transport {
   /** Outcome that was reported to the node last. */
   #reported: "connected" | "failed" | undefined;
   #failureTimer: ReturnType<typeof setTimeout> | undefined;
+  #silenceTimer: ReturnType<typeof setInterval> | undefined;
 
   /** Create the connection to `peer`. `isOfferer` is whether this side sends, or has sent, the latest SDP offer. */
   constructor(client: Palaver, peer: string, public isOfferer: boolean) {
@@ -92,8 +100,27 @@ class PeerConnection extends Transport {
     this.client.call("networkQuality", { peer: this.address.to ?? "", connection: outcome }).catch(() => {}); // the peer may have left
   }
 
+  /** Call `onSilence` once the peer has sent neither media nor ICE checks for `PEER_SILENT_MS`. Further calls have no effect. */
+  watchForSilence(onSilence: () => void): void {
+    let [previous, heardAt] = [0, performance.now()];
+    const check = async () => {
+      const received = await this.whileOpen(this.received(["bytesReceived", "requestsReceived", "responsesReceived"]));
+      if (received > previous) heardAt = performance.now();
+      previous = received; // the sum falls when the browser discards a candidate pair
+      // Some browsers do not count ICE checks, which may be all that a muted peer sends.
+      if (performance.now() - heardAt >= PEER_SILENT_MS && this.pc.connectionState !== "connected") onSilence();
+    };
+    this.#silenceTimer ??= setInterval(() => check().catch(() => {}), SILENCE_CHECK_MS); // the connection has closed
+  }
+
+  /** Whether the peer has closed its end of the connection, which no ICE restart repairs. */
+  get isClosedByPeer(): boolean {
+    return this.isAnswered && this.pc.getReceivers().some(({ transport }) => transport?.state === "closed");
+  }
+
   override close(): void {
     clearTimeout(this.#failureTimer);
+    clearInterval(this.#silenceTimer);
     super.close();
   }
 
@@ -171,6 +198,7 @@ export class PeerToPeerCall extends Call {
       },
       transportAnswer: (answer) => this.#enqueue(answer.from, answer.transport, async (connection) => {
         if (answer.generation !== connection.generation || connection.pc.signalingState !== "have-local-offer") return;
+        if (connection.isClosedByPeer) return this.#offer(answer.from, this.#reconnect(answer.from, true));
         await connection.accept({ type: "answer", sdp: answer.sdp });
         await this.#addMissingSections(answer.from, connection);
       }),
@@ -211,10 +239,12 @@ export class PeerToPeerCall extends Call {
   override async restoreMedia(): Promise<void> {
     await Promise.all([...this.#connections].map(async ([peer, connection]) => {
       const { generation } = connection;
-      if (!(await connection.isPathLost(this.isSilent))) return;
+      // A connection that has replaced a silent one while the client had no socket is not offered yet.
+      const owesOffer = connection.isOfferer && !connection.isAnswered && connection.pc.signalingState === "stable";
+      if (!owesOffer && !(await connection.isPathLost(this.isSilent))) return;
       await this.#enqueue(peer, P2P, async () => {
         if (connection.generation !== generation) return; // the other peer has restarted ICE since
-        connection.needsRestart = true;
+        connection.needsRestart = !owesOffer;
         await this.#offer(peer, connection);
       });
     }));
@@ -273,7 +303,10 @@ export class PeerToPeerCall extends Call {
       this.checkBlocked();
       this.emit("connection", { peer, state });
       if (state === "connected" || state === "failed") connection.report(state);
-      if (state === "connected") connection.failures = 0;
+      if (state === "connected") {
+        connection.failures = 0;
+        connection.watchForSilence(() => this.#replaceSilent(peer));
+      }
       if (state === "disconnected" && connection.isOfferer && this.client.state === "joined") void this.restoreMedia();
       if (state !== "failed") return;
       // The answerer restarts, too, because after the node has asked both sides for offers, neither side may be the offerer.
@@ -282,6 +315,13 @@ export class PeerToPeerCall extends Call {
       setTimeout(() => this.#enqueue(peer, P2P, async () => (isFailed() ? this.#offer(peer, connection) : undefined)), delayMs);
     };
     return connection;
+  }
+
+  /** Close the connection to a silent peer, and offer a new one, which only the peer's page can answer. */
+  #replaceSilent(peer: string): void {
+    this.#reconnect(peer, true);
+    this.checkBlocked();
+    if (this.client.state === "joined") this.#offerUnlessConnected(peer);
   }
 
   #disconnect(peer: string): void {

@@ -40,6 +40,11 @@ $("door").onsubmit = async (event) => {
   await client.join({ room: "garden", token });
   const call = callOf(client); // over the node or from one to the other, as the room has it
   showOthers(call);
+  call.on("absence", () => { // after a sleep, for example: the call has muted your devices
+    const button = document.body.appendChild(document.createElement("button"));
+    button.textContent = "Turn microphone and camera on again";
+    button.onclick = () => (button.remove(), call.resumeSending());
+  });
   $("door").hidden = true;
   $("say").hidden = false;
   const devices = await navigator.mediaDevices.getUserMedia({ audio: true, video: true });

@@ -171,6 +171,7 @@ class MediaLoad:
     async def _join(self, slots: asyncio.Semaphore, room: str, seat: int) -> None:
         token = self._token(f"{room}-{seat}", room, "participant")
         client = Client(self._url, token, tls=self._tls, decode=False, reconnect=False)
+        client.on("absence", lambda event: client.resume_sending())
         self._clients.append(client)
         async with slots:
             began = time.monotonic_ns()

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import time
-from contextlib import ExitStack, suppress
+from collections.abc import Callable
+from contextlib import suppress
 from typing import Final, Literal
 
 from palaver.client.errors import ClientError
@@ -13,38 +14,38 @@ from palaver.client.session import Session
 from palaver.timeouts import timeout_after
 
 SUSPENDED_SECONDS: Final = 35.0
-"""Time for which a program must stand still for an absence, in seconds. By then, the other side has dropped the media."""
+"""Time for which a program must stand still for an absence, in seconds. By then, the other side has closed its connection."""
 OFFLINE_SECONDS: Final = 120.0
 """Time for which a client must reconnect for an absence, in seconds. Longer than the reboot of a server."""
 CHECK_SECONDS: Final = 0.5
 MAX_KNOWN: Final = 10_000
 """Maximum number of identities that count as known."""
 
+Reason = Literal["away", "strangers"]
 
-async def wait_for_absence(session: Session, room: Room) -> Literal["away", "strangers"] | None:
-    """Return the reason of the next absence, or None once the session has closed."""
+
+async def watch_absences(session: Session, room: Room, on_absence: Callable[[Reason], None]) -> None:
+    """Call `on_absence` at each absence, before media connections are restored. Run until the session has closed."""
     changed, strangers, offline_seconds = asyncio.Event(), _StrangerDetector(room), 0.0
-    with ExitStack() as listeners:
-        for name in ("resumed", "rejoined", "peerJoined"):
-            session.listeners.setdefault(name, {})[changed] = lambda event: changed.set()
-            listeners.callback(session.listeners[name].pop, changed, None)
-        while session.state != "closed":
-            wall, monotonic = time.time(), time.monotonic()
-            changed.clear()
-            with suppress(TimeoutError):
-                async with timeout_after(CHECK_SECONDS):
-                    await changed.wait()
-            elapsed, is_joined = time.monotonic() - monotonic, session.state == "joined"
-            if elapsed > SUSPENDED_SECONDS or (is_joined and offline_seconds > OFFLINE_SECONDS):
-                return "away"
-            # The machine has slept, which can stop the monotonic clock, or its wall clock was set. Only the latter leaves the
-            # socket working.
-            if time.time() - wall > SUSPENDED_SECONDS and (changed.is_set() or not await _has_working_socket(session)):
-                return "away"
-            offline_seconds = 0.0 if is_joined else offline_seconds + elapsed
-            if strangers.check():
-                return "strangers"
-    return None
+    for name in ("resumed", "rejoined", "peerJoined"):
+        session.listeners.setdefault(name, {})[changed] = lambda event: changed.set()
+    while session.state != "closed":
+        wall, monotonic = time.time(), time.monotonic()
+        with suppress(TimeoutError):
+            async with timeout_after(CHECK_SECONDS):
+                await changed.wait()
+        elapsed, is_joined = time.monotonic() - monotonic, session.state == "joined"
+        is_away = elapsed > SUSPENDED_SECONDS or (is_joined and offline_seconds > OFFLINE_SECONDS)
+        # The machine has slept, which can stop the monotonic clock, or its wall clock was set. Only the latter leaves the
+        # socket working.
+        if not is_away and time.time() - wall > SUSPENDED_SECONDS:
+            is_away = changed.is_set() or not await _has_working_socket(session)
+        changed.clear()
+        offline_seconds = 0.0 if is_joined or is_away else offline_seconds + elapsed
+        if is_away:
+            on_absence("away")
+        if strangers.check():
+            on_absence("strangers")
 
 
 async def _has_working_socket(session: Session) -> bool:

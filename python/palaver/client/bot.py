@@ -93,6 +93,7 @@ class Bot:
         self._tracks = pattern_tracks() if self._file is None else file_tracks(self._file)
         for track in self._tracks:
             track.on("ended", self._on_track_ended)
+        self.client.on("absence", lambda event: self._on_absence())
         event_task: asyncio.Task[None] | None = None
         try:
             call_kind = None if self._mode is None else CALL_KINDS[self._mode]
@@ -121,6 +122,12 @@ class Bot:
     def _on_track_ended(self) -> None:
         if all(track.readyState == "ended" for track in self._tracks):
             self.stop()
+
+    def _on_absence(self) -> None:
+        if self._file is None or self._file.is_file():
+            self.client.resume_sending()
+        else:
+            self._report_event("problem", message=f"{self._file} may be a live source, and is not sent after an absence")
 
     # --- through the media node ---
 

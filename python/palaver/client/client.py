@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import random
 from collections.abc import Callable, Generator, Mapping, Sequence
+from functools import partial
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal
 
-from palaver.client.absence import wait_for_absence
+from palaver.client.absence import Reason, watch_absences
 from palaver.client.codec import Encoding, new_id
 from palaver.client.credentials import Token
 from palaver.client.errors import ClientError, TokenUnavailable
@@ -137,11 +139,34 @@ class Client:
             await self._session.enter(wait=wait)
         finally:
             self._session.is_waiting = False
+        if self._media is not None:
+            self._watch_absences()
         return self.room
 
     async def wait_for_absence(self) -> Literal["away", "strangers"] | None:
-        """Return after a long absence or in a room restarted with other people, before tracks are sent again; None if closed."""
-        return await wait_for_absence(self._session, self.room)
+        """Return the reason of the next event `absence`, or None once the client has closed."""
+        if self._session.room is None:
+            raise ClientError("join a room first")
+        self._watch_absences()
+        reason: asyncio.Future[Reason] = asyncio.get_running_loop().create_future()
+        remove = self.on("absence", lambda event: None if reason.done() else reason.set_result(event["reason"]))
+        ended = asyncio.ensure_future(self._session.ended.wait())
+        try:
+            await asyncio.wait([reason, ended], return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            remove()
+            ended.cancel()
+        return reason.result() if reason.done() else None
+
+    def _watch_absences(self) -> None:
+        """Start the watch once the client has joined. A client without media does not need its timer."""
+        if (room := self._session.room) is not None:
+            self._session.start_once("absences", partial(watch_absences, self._session, room, self._on_absence))
+
+    def _on_absence(self, reason: Reason) -> None:
+        if self._media is not None:
+            self._media.suspend_sending(reason)
+        self.emit(Event("absence", {"reason": reason}))
 
     async def leave(self, *, keeps_seat: bool = False) -> None:
         """Leave the room, end all media and disconnect. Never raise because of the network.
@@ -257,6 +282,7 @@ class Client:
             from palaver.client.media import MediaController
 
             self._media = MediaController(self)
+            self._watch_absences()
         return self._media
 
     def open_data_channel(self, pc: RTCPeerConnection) -> None:
@@ -274,6 +300,14 @@ class Client:
         track's kind.
         """
         return await self.media.publish(track, source=source, label=label, paused=paused)
+
+    def resume_sending(self) -> None:
+        """Send again what the client has stopped sending at the event `absence`: publications and peer-to-peer calls.
+
+        Ask the owner of a camera or microphone first. A program that plays a file can call this in its listener of the event.
+        """
+        if self._media is not None:
+            self._media.resume_sending()
 
     async def subscribe(self, producer: str, *, paused: bool = False) -> Subscription:
         """Receive a producer of the room (a key of `room.producers`) through the media node.

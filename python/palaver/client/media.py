@@ -172,6 +172,23 @@ class MediaController:
         self._release_outlet(publication)
         await self._close_at_node("closeProducer", publication.id)
 
+    def suspend_sending(self, reason: str) -> None:
+        """Stop sending after an absence, until `resume_sending`."""
+        for publication in self.publications.values():
+            publication.suspend()
+        self.calls.set_suspended(True)
+        self.spawn(self._warn_if_suspended(reason), "warning after an absence")
+
+    async def _warn_if_suspended(self, reason: str) -> None:
+        """Log why nothing is sent, unless a listener of the event has resumed."""
+        if self.calls.is_suspended or any(publication.is_suspended for publication in self.publications.values()):
+            _log.warning("the client sends no media after an absence (%s), until `resume_sending` is called", reason)
+
+    def resume_sending(self) -> None:
+        for publication in self.publications.values():
+            publication.end_suspension()
+        self.calls.set_suspended(False)
+
     async def _unpublish_ended(self, track: MediaStreamTrack) -> None:
         await asyncio.sleep(KEEP_ENDED_SECONDS)
         for publication in list(self.publications.values()):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
+from time import monotonic
 from typing import Any
 
 from aiortc import MediaStreamTrack, RTCPeerConnection, RTCRtpTransceiver
@@ -15,7 +16,7 @@ from palaver.client.errors import ClientError, MediaEnded
 from palaver.client.media_context import MediaContext
 from palaver.client.subscription import BACKLOG
 from palaver.client.transport import is_alive, new_connection
-from palaver.rtc import CODECS, FanOut, SenderTrack, add_candidates, apply_description, close_connection
+from palaver.rtc import CODECS, FanOut, SenderTrack, add_candidates, apply_description, close_connection, received_packets
 from palaver.rtc.timeline import Media
 from palaver.sdp import Description, NegotiatedSections, Offer, complete_answer, reject_all
 from palaver.timeouts import timeout_after
@@ -24,6 +25,12 @@ _SOURCES_BY_SECTION = {"audio": ("microphone", "screenAudio"), "video": ("camera
 """Track sources assumed for a peer's first and second media section of each kind (audio, video)."""
 MAX_EARLY_CANDIDATES = 64
 """Maximum number of remote ICE candidates that are buffered until the remote description is set."""
+SILENT_SECONDS = 30.0
+"""Time without any packet after which the connection is replaced, in seconds (RFC 7675 § 5.1). A browser that wakes up sends
+before its page can mute, so the connection must be gone by the time that counts as an absence."""
+EXPIRED_SECONDS = 20.0
+"""Silence after which a closed connection has expired, and was not hung up, in seconds. aioice may give up before 30 s."""
+SILENCE_CHECK_SECONDS = 1.0
 
 
 class _Candidate(Struct, frozen=True):
@@ -73,6 +80,9 @@ class PeerCall:
         """Whether the peer has sent an offer since this call began."""
         self._media = media
         self._on_close = drop
+        self.on_replaced = drop
+        """Function that `PeerCalls` sets to offer the connection that has replaced a silent one."""
+        self._is_suspended = False
         self.generation = 0
         """Sequence number of the last SDP offer from either side, by which stale offers and answers are detected."""
         self._sent: list[_SentTrack] = []
@@ -87,7 +97,9 @@ class PeerCall:
     @property
     def state(self) -> str:
         """State of the call: new, connecting, connected, failed or closed."""
-        return "closed" if self.ended.is_set() else str(self._pc.connectionState)
+        if self.ended.is_set():
+            return "closed"
+        return "connecting" if self._has_expired else str(self._pc.connectionState)
 
     @property
     def offering(self) -> bool:
@@ -126,6 +138,12 @@ class PeerCall:
     @property
     def pc(self) -> RTCPeerConnection:
         return self._pc
+
+    def set_suspended(self, is_suspended: bool) -> None:
+        """Stop or resume sending the local tracks, including later ones."""
+        self._is_suspended = is_suspended
+        for sent in self._sent:
+            self._forward(sent)
 
     async def is_alive(self) -> bool:
         """Return False if the call is open but its connection fails an ICE connectivity check."""
@@ -211,16 +229,25 @@ class PeerCall:
         self._peer_identity: tuple[str, ...] = ()
         self._negotiated = NegotiatedSections()
         self._incoming: dict[MediaStreamTrack, FanOut] = {}
+        self._heard_at: float | None = None
+        """Monotonic time at which a new packet of the peer was last noticed. None until the connection has worked."""
+        self._has_expired = False
+        """Whether the connection was closed because of silence, and waits for its replacement."""
 
         def on_state() -> None:
             if pc is self._pc and not self.ended.is_set():
+                if pc.connectionState == "closed":
+                    self._has_expired = self._silent_seconds >= EXPIRED_SECONDS
+                elif pc.connectionState == "connected" and self._heard_at is None:
+                    self._heard_at = monotonic()
+                    self._media.spawn(self._close_when_silent(pc), f"watch of the call with {self.peer}")
                 self._state_changed.set()
                 self._media.check_blocked()
                 if self.state in ("connected", "failed"):
                     self._report(self.state)
                 self.on_state(self.state)
                 if pc.connectionState == "closed":
-                    self._media.spawn(self._on_peer_closed(pc), f"end of the call with {self.peer}")
+                    self._media.spawn(self._on_connection_closed(pc), f"end of the call with {self.peer}")
 
         def on_track(track: MediaStreamTrack) -> None:
             if pc is not self._pc or self.ended.is_set():
@@ -253,11 +280,33 @@ class PeerCall:
         # A peer sends its screen in the camera's section, because this client announces no support for more sections.
         return room.may_send(self.peer, source) or (source == "camera" and room.has_unpaused(self.peer, "screen"))
 
-    async def _on_peer_closed(self, pc: RTCPeerConnection) -> None:
-        """Close the call after the peer has closed its connection, unless a new call has replaced the connection meanwhile."""
+    @property
+    def _silent_seconds(self) -> float:
+        return 0.0 if self._heard_at is None else monotonic() - self._heard_at
+
+    async def _close_when_silent(self, pc: RTCPeerConnection) -> None:
+        """Close a connection after SILENT_SECONDS without a packet, without waiting for the lock or the node."""
+        packets = received_packets(pc)
+        while True:
+            await asyncio.sleep(SILENCE_CHECK_SECONDS)
+            if pc is not self._pc or pc.connectionState == "closed":
+                return
+            # Before the count, because a program that has stood still finds old packets in its socket.
+            if self._silent_seconds >= SILENT_SECONDS:
+                return await close_connection(pc)
+            earlier, packets = packets, received_packets(pc)
+            if packets > earlier:
+                self._heard_at = monotonic()
+
+    async def _on_connection_closed(self, pc: RTCPeerConnection) -> None:
+        """Offer a new connection in place of an expired one, and otherwise end the call, because the peer has hung up."""
         async with self.lock:
-            if pc is self._pc:
-                await self.close()
+            if pc is not self._pc:  # an offer of the peer has replaced the connection
+                return
+            if not self._has_expired:
+                return await self.close()
+            await self.replace_connection()
+        await self.on_replaced(self)
 
     async def _restart_connection(self) -> None:
         old = self._pc
@@ -295,7 +344,14 @@ class PeerCall:
             free = [outlet for outlet in outlets if outlet not in used and outlet.kind == sent.track.kind]
             if sent.outlet is None and free:
                 sent.outlet = free[0]
-                self._media.local_tracks.plug(sent.track, sent.outlet)
+                self._forward(sent)
+
+    def _forward(self, sent: _SentTrack) -> None:
+        """Read a track that has a sender, and forward its frames unless the call is suspended."""
+        if sent.outlet is not None:
+            self._media.local_tracks.plug(sent.track, sent.outlet)
+            if self._is_suspended:
+                self._media.local_tracks.unplug(sent.track, sent.outlet)
 
     def _detach_track(self, sent: _SentTrack) -> None:
         if sent.outlet is not None:

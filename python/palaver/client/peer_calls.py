@@ -9,10 +9,11 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 
 from aiortc import MediaStreamTrack
 
-from palaver.client.errors import MediaEnded, RequestRefused
+from palaver.client.errors import MediaEnded, RequestRefused, RequestTimeout
 from palaver.client.events import Event
 from palaver.client.media_context import MediaContext
 from palaver.client.peer_call import PeerCall
@@ -33,6 +34,9 @@ class PeerCalls:
     def __init__(self, media: MediaContext) -> None:
         self.open: dict[str, PeerCall] = {}
         """Open calls by peer id."""
+        self.is_suspended = False
+        """Whether calls send nothing because of an absence. Includes later calls, which programs make without asking."""
+        self._has_called = False
         self._media = media
         self._handler: CallHandler | None = None
         self._generations: dict[str, int] = {}
@@ -66,6 +70,12 @@ class PeerCalls:
             raise
         return call
 
+    def set_suspended(self, is_suspended: bool) -> None:
+        """Stop or resume sending in all calls. A client that has neither made nor awaited a call has nothing to stop."""
+        self.is_suspended = is_suspended and (self._has_called or self._handler is not None)
+        for call in self.open.values():
+            call.set_suspended(self.is_suspended)
+
     async def close(self) -> None:
         for remove in self._remove_listeners:
             remove()
@@ -82,6 +92,9 @@ class PeerCalls:
         if peer in self.open:
             raise MediaEnded(f"there is already a call with {peer}")
         self.open[peer] = call = PeerCall(self._media, peer, self._end_call)
+        call.on_replaced = self._offer_until_sent
+        self._has_called = True
+        call.set_suspended(self.is_suspended)
         call.generation = self._generations.pop(peer, 0)
         return call
 
@@ -111,6 +124,12 @@ class PeerCalls:
                         # The peer's offer preceded this call, which has therefore missed it.
                         self._media.spawn(self._request_offer(call.peer), f"call of {call.peer}")
                     return
+
+    async def _offer_until_sent(self, call: PeerCall) -> None:
+        """Offer the connection that replaces a silent one, however long the client has no socket."""
+        while call.pc.remoteDescription is None:
+            with suppress(RequestTimeout):
+                return await self._send_offer(call)
 
     async def _request_offer(self, peer: str) -> None:
         """Ask a peer, with `iceRestart`, to repeat an SDP offer that arrived before this side's call existed."""

@@ -6,7 +6,7 @@ from typing import Protocol
 
 from aiortc import MediaStreamTrack
 
-from palaver.client.errors import MediaEnded
+from palaver.client.errors import ClientError, MediaEnded, RequestTimeout
 from palaver.client.media_context import MediaContext
 from palaver.rtc import FanOut, SenderTrack
 
@@ -33,6 +33,8 @@ class Publication:
         self.label = label
         self.paused = paused
         """Whether this client has paused the producer. A moderator may have paused it, too."""
+        self.is_suspended = False
+        """Whether an absence has paused the producer, and the program has neither paused nor resumed it since."""
         self.closed = False
         self.is_at_node = False
         """Whether `createProducer` has been sent. Until then, pause and resume only change the state that it will send."""
@@ -52,14 +54,14 @@ class Publication:
     async def pause(self) -> None:
         """Stop sending immediately, then notify the room. The track is still read."""
         self._check_open()
-        self.paused = True
+        self.paused, self.is_suspended = True, False
         self._stop_forwarding()
         if self.is_at_node:
             await self._media.client.call("pauseProducer", id=self.id)
 
     async def resume(self) -> None:
         self._check_open()
-        self.paused = False
+        self.paused = self.is_suspended = False
         if self.is_at_node:
             await self._media.client.call("resumeProducer", id=self.id)
         if not self.paused:
@@ -72,6 +74,19 @@ class Publication:
             await self._media.unpublish(self)
 
     # --- for MediaController ---
+
+    def suspend(self) -> None:
+        """Pause after an absence, unless the publication is paused. The room is notified in the background."""
+        if not self.paused:
+            self.paused = self.is_suspended = True
+            self._stop_forwarding()
+            self._media.spawn(self._announce_state(), f"pause of {self.id}")
+
+    def end_suspension(self) -> None:
+        """Undo `suspend`. The room is notified in the background."""
+        if self.is_suspended:
+            self.paused = self.is_suspended = False
+            self._media.spawn(self._announce_state(), f"resume of {self.id}")
 
     def attach(self, outlet: SenderTrack) -> None:
         """Forward the track's frames to `outlet`, the track of an RTP sender, unless the publication is paused."""
@@ -89,6 +104,19 @@ class Publication:
         self.closed = True
         self._media.local_tracks.forget(self.track, self._outlet)
         self._outlet = None
+
+    async def _announce_state(self) -> None:
+        """Tell the node whether the producer is paused, however long the reconnect takes. Forward frames if it is not."""
+        while self.is_at_node and not self.closed:
+            try:
+                await self._media.client.call("pauseProducer" if self.paused else "resumeProducer", id=self.id)
+            except RequestTimeout:
+                continue
+            except ClientError:  # the producer has ended with its session, and a new one gets the current state
+                pass
+            break
+        if not self.paused:
+            self._start_forwarding()
 
     def _start_forwarding(self) -> None:
         if self._outlet is not None:

@@ -151,7 +151,7 @@ class Session:
         self._join_seconds = timeout
         """Timeout of a join. Doubles after each timeout, because a slow line may need longer for a large reply."""
         self._end_error: ClientError | None = None
-        self._ended = asyncio.Event()
+        self.ended = asyncio.Event()
         self._tasks: dict[str, asyncio.Task[None]] = {}
 
     @property
@@ -240,7 +240,7 @@ class Session:
         """Wait for `seconds`, or until the session ends."""
         with suppress(TimeoutError):
             async with timeout_after(seconds):
-                await self._ended.wait()
+                await self.ended.wait()
 
     async def attempt(self, *, keep_waiting: bool = False) -> None:
         """Make one attempt to connect and join, resuming the previous session if possible.
@@ -361,7 +361,7 @@ class Session:
         if self.state == "closed":
             return
         self.state, self._end_error = "closed", error
-        self._ended.set()
+        self.ended.set()
         self._lease_keeper.set_peer("")
         for task in (*self._tasks.values(), *self._lease_keeper.tasks):
             if task is not asyncio.current_task():
@@ -385,6 +385,11 @@ class Session:
     def emit(self, event: Event) -> None:
         """Deliver an event that the client itself has generated."""
         self._emit(event, is_applied=True)
+
+    def start_once(self, name: str, work: Callable[[], Coroutine[Any, Any, None]]) -> None:
+        """Run `work` as a task until the session ends, unless a task with this name has been started."""
+        if name not in self._tasks and self.state != "closed":
+            self._start_task(name, work())
 
     # --- joining ---
 
@@ -760,7 +765,7 @@ class Session:
                     await connection.closed.wait()
                     if connection.close_error is not None and connection.close_error.code not in UNAUTHENTICATED:
                         return
-                await self._ended.wait()
+                await self.ended.wait()
 
 
 def _quick_retry_seconds(error: ClientError, *, was_refused: bool) -> float | None:

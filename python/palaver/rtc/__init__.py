@@ -14,6 +14,7 @@ from palaver.rtc.connection import (
     close_connection,
     peer_connection,
     reaches_peer,
+    received_packets,
 )
 from palaver.rtc.fanout import FanOut, SenderTrack
 from palaver.rtc.timeline import MediaTimeline
@@ -46,5 +47,6 @@ __all__ = [
     "complete_answer",
     "peer_connection",
     "reaches_peer",
+    "received_packets",
     "reject_all",
 ]

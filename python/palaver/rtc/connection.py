@@ -238,6 +238,13 @@ async def reaches_peer(pc: RTCPeerConnection, seconds: float) -> bool:
     return True
 
 
+def received_packets(pc: RTCPeerConnection) -> int:
+    """Return the number of packets that have arrived on the selected ICE path, including connectivity checks."""
+    ice = _ice_connection(pc)
+    stats = [pair.stats for pair in ice._nominated.values()] if ice is not None else []
+    return sum(counts.packets_received + counts.requests_received + counts.responses_received for counts in stats)
+
+
 def _ice_connection(pc: RTCPeerConnection) -> Any:
     """Return the aioice connection of a peer connection, or None if there is none. All media sections share it."""
     transports = [transceiver.receiver.transport for transceiver in pc.getTransceivers()]

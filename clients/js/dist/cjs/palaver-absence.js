@@ -1,11 +1,30 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.watchAbsence = watchAbsence;
+const palaver_emitter_js_1 = require("./palaver-emitter.js");
 const SUSPENDED_MS = 35_000;
 const OFFLINE_MS = 120_000;
 const CHECK_MS = 500;
 const MAX_KNOWN = 10_000;
+const watches = new WeakMap();
 function watchAbsence(client, listener) {
+    let watch = watches.get(client);
+    if (!watch?.users) {
+        const events = new palaver_emitter_js_1.Emitter();
+        watches.set(client, (watch = { events, users: 0, end: detectAbsences(client, (reason) => events.emit("absence", reason)) }));
+    }
+    watch.users++;
+    let remove = watch.events.on("absence", (reason) => listener(reason));
+    return () => {
+        if (!remove)
+            return;
+        remove();
+        remove = null;
+        if (--watch.users === 0)
+            watch.end();
+    };
+}
+function detectAbsences(client, listener) {
     const timer = new AbsenceTimer(client, () => listener("away"));
     const hasStrangers = strangerDetector(client);
     const checkPeople = () => hasStrangers() && listener("strangers");
@@ -15,6 +34,7 @@ function watchAbsence(client, listener) {
         checkPeople();
     };
     const interval = setInterval(() => timer.check(), CHECK_MS);
+    interval.unref?.();
     const cleanups = [
         () => clearInterval(interval),
         client.on("snapshot", onJoined),

@@ -1,4 +1,5 @@
 /** Controller of a whole call, from the waiting room to leaving. Shared by the React hook, `<palaver-call>` and the meeting page. */
+import { type AbsenceReason } from "./palaver-absence.js";
 import type { CallState, Participant } from "./palaver-call-state.js";
 import { type Call, type ReceiveOptions, type Source } from "./palaver-call.js";
 import { Chat, type ChatMessage } from "./palaver-chat.js";
@@ -44,7 +45,7 @@ export interface View extends Pick<CallState, "participants" | "recorded" | "aud
     options: DeviceOptions;
     /** Question for the user, after the call has turned `sources` off by itself. Ends with `confirmDevices`, or when a source is turned on. */
     absence: {
-        reason: "away" | "strangers";
+        reason: AbsenceReason;
         sources: (Device | "screen")[];
     } | null;
 }

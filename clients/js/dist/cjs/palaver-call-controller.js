@@ -41,7 +41,7 @@ class CallController extends palaver_emitter_js_1.Emitter {
             devices.on("problem", ({ error, missing }) => this.#update({ problem: error.reason ? error : noDeviceError(missing, error) })),
             devices.on("options", (options) => this.#update({ options })),
             devices.watch(),
-            (0, palaver_absence_js_1.watchAbsence)(client, (reason) => this.#onAbsence(reason)),
+            (0, palaver_absence_js_1.watchAbsence)(client, (reason) => this.#media || this.#closePreview(reason)),
             client.on("youRole", () => this.#update({})),
             client.on("state", ({ state, error = null }) => {
                 if (state === "closed")
@@ -76,12 +76,9 @@ class CallController extends palaver_emitter_js_1.Emitter {
         if (state !== this.view.state || (problem && causeOf(problem) !== causeOf(this.view.problem)))
             this.#update({ state, problem });
     }
-    #onAbsence(reason) {
-        const sources = [...this.#activeDevices, ...(this.call?.local.has("screen") ? ["screen"] : [])];
-        if (this.#media)
-            this.#media.publisher.turnOff();
-        else
-            this.devices.close();
+    #closePreview(reason) {
+        const sources = this.#activeDevices;
+        this.devices.close();
         if (sources.length > 0)
             this.#update({ absence: { reason, sources } });
     }
@@ -107,6 +104,7 @@ class CallController extends palaver_emitter_js_1.Emitter {
             else
                 this.#update({ problem: error });
         });
+        call.on("absence", ({ reason, sources }) => this.#update({ absence: { reason, sources: sources.filter((source) => source !== "screenAudio") } }));
         call.on("state", ({ participants, recorded, audience }) => {
             if (participants === this.view.participants && recorded === this.view.recorded && audience === this.view.audience)
                 return;

@@ -2,6 +2,7 @@
  * Base classes of SFU calls and peer-to-peer calls. `Transport` wraps one RTCPeerConnection and does its signaling. `Call` manages the
  * local tracks and announces them in the room as producers.
  */
+import { type AbsenceReason } from "./palaver-absence.js";
 import { type CallState, type Kind } from "./palaver-call-state.js";
 import { Emitter } from "./palaver-emitter.js";
 import { newId } from "./palaver-requests.js";
@@ -71,6 +72,11 @@ export interface CallEvents {
     unpublished: {
         source: Source;
     };
+    /** The call has muted `sources`, because other people may be listening now. They stay muted until `resumeSending` or `setMuted`. */
+    absence: {
+        reason: AbsenceReason;
+        sources: Source[];
+    };
     problem: {
         error: any;
     };
@@ -137,6 +143,8 @@ export declare class Transport {
      * stopped. Return false while an offer is pending, because a pending offer either restarts ICE or sets up a new connection.
      */
     isPathLost(isSilent: boolean): Promise<boolean>;
+    /** Return the sum of these counters over all ICE candidate pairs. */
+    protected received(counters: readonly string[]): Promise<number>;
     close(): void;
 }
 /** Base class of calls, which manages the local tracks and their producers. The subclasses connect to the SFU or to each peer. */
@@ -153,6 +161,8 @@ export declare class Call extends Emitter<CallEvents> {
     /** Remote tracks that do not fit within the limits. The call receives each of them as soon as there is room. */
     missing: readonly MissingTrack[];
     constructor(client: Palaver);
+    /** Unmute the tracks that an absence has muted. Never rejects: failures are emitted as `problem`. */
+    resumeSending(): Promise<void>;
     /** Start the periodic check for incoming RTP, which detects a lost network early, and the quality reports. */
     protected watchMedia(): void;
     /** Start to adapt the receive buffers to repairs on the publishers' links. */

@@ -3,6 +3,7 @@ Object.defineProperty(exports, "__esModule", { value: true });
 exports.Call = exports.Transport = exports.retryMs = exports.newestPacketTime = exports.BLOCKED_MS = exports.assignedTrack = exports.P2P = exports.newId = void 0;
 exports.assignTrack = assignTrack;
 exports.prepareConnections = prepareConnections;
+const palaver_absence_js_1 = require("./palaver-absence.js");
 const palaver_audio_js_1 = require("./palaver-audio.js");
 const palaver_call_state_js_1 = require("./palaver-call-state.js");
 const palaver_emitter_js_1 = require("./palaver-emitter.js");
@@ -170,16 +171,13 @@ class Transport {
             return false;
         if (isSilent || this.pc.connectionState !== "connected")
             return true;
-        const before = await this.#receivedBytes();
+        const before = await this.received(["bytesReceived"]);
         await new Promise((done) => setTimeout(done, SILENT_MS));
-        return this.pc.connectionState !== "connected" || (await this.#receivedBytes()) === before;
+        return this.pc.connectionState !== "connected" || (await this.received(["bytesReceived"])) === before;
     }
-    async #receivedBytes() {
-        let bytes = 0;
-        for (const { type, bytesReceived = 0 } of (await this.pc.getStats()).values())
-            if (type === "candidate-pair")
-                bytes += bytesReceived;
-        return bytes;
+    async received(counters) {
+        const pairs = [...(await this.pc.getStats()).values()].filter(({ type }) => type === "candidate-pair");
+        return pairs.flatMap((pair) => counters.map((counter) => pair[counter] ?? 0)).reduce((sum, count) => sum + count, 0);
     }
     close() {
         clearTimeout(this.#timer);
@@ -198,6 +196,7 @@ class Call extends palaver_emitter_js_1.Emitter {
     isBlocked = false;
     missing = [];
     #cleanups = [];
+    #mutedByAbsence = new WeakSet();
     #meter = new palaver_stats_js_1.StatsMeter();
     #reported = "";
     #blockedTimer;
@@ -206,6 +205,7 @@ class Call extends palaver_emitter_js_1.Emitter {
         super();
         this.client = client;
         this.state = new palaver_call_state_js_1.CallStateTracker(this);
+        this.#cleanups.push((0, palaver_absence_js_1.watchAbsence)(client, (reason) => this.#onAbsence(reason)));
         this.listen({
             youMuted: ({ producers }) => this.#setModeratorMute(producers, true),
             producerResumed: ({ id }) => this.#setModeratorMute([id], false),
@@ -221,6 +221,26 @@ class Call extends palaver_emitter_js_1.Emitter {
             network?.addEventListener?.(change, restore);
             this.#cleanups.push(() => network?.removeEventListener?.(change, restore));
         }
+    }
+    #onAbsence(reason) {
+        const sources = [];
+        for (const source of palaver_call_state_js_1.SOURCES) {
+            const local = this.local.get(source);
+            if (!local || local.muted)
+                continue;
+            const wasSent = local.track.enabled && !local.held;
+            this.setMuted(source, true).catch(() => { });
+            if (!wasSent)
+                continue;
+            sources.push(source);
+            this.#mutedByAbsence.add(local);
+        }
+        if (sources.length > 0)
+            this.emit("absence", { reason, sources });
+    }
+    async resumeSending() {
+        const muted = [...this.local.values()].filter((local) => this.#mutedByAbsence.has(local));
+        await Promise.all(muted.map(({ source }) => this.setMuted(source, false).catch((error) => this.problem(error))));
     }
     watchMedia() {
         const meter = new palaver_stats_js_1.StatsMeter();
@@ -388,12 +408,20 @@ class Call extends palaver_emitter_js_1.Emitter {
         const local = this.local.get(source);
         if (!local)
             return false;
+        this.#mutedByAbsence.delete(local);
         local.muted = muted;
         local.track.enabled = !muted;
         this.#localChanged();
-        if (!local.producer)
+        const id = local.producer;
+        if (!id)
             return !muted;
-        const { paused } = await this.client.call(muted ? "pauseProducer" : "resumeProducer", { id: local.producer });
+        const reply = await this.client.call(muted ? "pauseProducer" : "resumeProducer", { id }).catch((error) => {
+            if (local.producer === id)
+                throw error;
+        });
+        if (!reply)
+            return !muted;
+        const { paused } = reply;
         local.held = paused.moderator;
         this.#localChanged();
         return !(paused.self || paused.moderator);

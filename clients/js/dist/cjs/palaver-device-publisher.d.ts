@@ -16,8 +16,6 @@ export declare class DevicePublisher {
     open(sources: Device[]): Promise<void>;
     /** Toggle a source. If `isOn` is given, toggle only a published source that is not in that state yet. */
     toggle(source: Device | "screen", isOn?: boolean): Promise<void>;
-    /** Stop sending at once, ahead of queued operations. Devices that are still opening stay off. */
-    turnOff(): void;
     end(): void;
     /** Replace an unplugged device with another device, or unpublish the source. Return whether a replacement was opened. */
     protected onUnplugged(source: Device): Promise<boolean>;

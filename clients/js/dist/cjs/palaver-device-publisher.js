@@ -1,6 +1,7 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.DevicePublisher = exports.canShareScreen = void 0;
+const palaver_absence_js_1 = require("./palaver-absence.js");
 const palaver_audio_level_js_1 = require("./palaver-audio-level.js");
 const palaver_devices_js_1 = require("./palaver-devices.js");
 const palaver_errors_js_1 = require("./palaver-errors.js");
@@ -31,6 +32,7 @@ class DevicePublisher {
                         void this.#enqueue(source, () => this.#mute(source));
                 }
             }),
+            (0, palaver_absence_js_1.watchAbsence)(call.client, () => this.#releaseDevices()),
             call.on("unpublished", ({ source }) => this.#stopTrack(source)),
             call.on("state", () => this.#adoptReplacements()),
             call.on("connection", () => this.#speech.reset()),
@@ -73,10 +75,9 @@ class DevicePublisher {
             await this.#reopen(source);
         });
     }
-    turnOff() {
+    #releaseDevices() {
         this.devices.close(palaver_devices_js_1.DEVICES.filter((source) => !this.call.local.has(source)));
-        for (const source of palaver_devices_js_1.DEVICES)
-            this.#mute(source).catch(() => { });
+        this.#closeCamera();
         void this.#stopSharing();
     }
     end() {
@@ -127,9 +128,13 @@ class DevicePublisher {
     }
     async #mute(source) {
         const muted = this.call.setMuted(source, true);
-        if (source === "camera" && !this.#foreignTrack(source))
-            this.devices.close([source]);
+        if (source === "camera")
+            this.#closeCamera();
         await muted;
+    }
+    #closeCamera() {
+        if (!this.#foreignTrack("camera"))
+            this.devices.close(["camera"]);
     }
     async #unmute(source) {
         if (this.devices.tracks[source]?.readyState === "ended")

@@ -8,6 +8,8 @@ const palaver_speaker_levels_js_1 = require("./palaver-speaker-levels.js");
 const generations = new WeakMap();
 const RESTART_MS = 60_000;
 const ANSWERER_DELAY_MS = 5000;
+const PEER_SILENT_MS = 30_000;
+const SILENCE_CHECK_MS = 1000;
 const fingerprintOf = (sdp) => /^a=fingerprint:.*/m.exec(sdp)?.[0] ?? "";
 const SECTIONS = { audio: ["microphone", "screenAudio"], video: ["camera", "screen"] };
 const CONTENT_LABELS = ["main", "slides"];
@@ -42,6 +44,7 @@ class PeerConnection extends palaver_call_js_1.Transport {
     #fingerprint = "";
     #reported;
     #failureTimer;
+    #silenceTimer;
     constructor(client, peer, isOfferer) {
         super(client, palaver_call_js_1.P2P, peer, (section) => section === SCREEN_AUDIO);
         this.isOfferer = isOfferer;
@@ -63,8 +66,24 @@ class PeerConnection extends palaver_call_js_1.Transport {
             clearTimeout(this.#failureTimer);
         this.client.call("networkQuality", { peer: this.address.to ?? "", connection: outcome }).catch(() => { });
     }
+    watchForSilence(onSilence) {
+        let [previous, heardAt] = [0, performance.now()];
+        const check = async () => {
+            const received = await this.whileOpen(this.received(["bytesReceived", "requestsReceived", "responsesReceived"]));
+            if (received > previous)
+                heardAt = performance.now();
+            previous = received;
+            if (performance.now() - heardAt >= PEER_SILENT_MS && this.pc.connectionState !== "connected")
+                onSilence();
+        };
+        this.#silenceTimer ??= setInterval(() => check().catch(() => { }), SILENCE_CHECK_MS);
+    }
+    get isClosedByPeer() {
+        return this.pc.getReceivers().some(({ transport }) => transport?.state === "closed");
+    }
     close() {
         clearTimeout(this.#failureTimer);
+        clearInterval(this.#silenceTimer);
         super.close();
     }
     answer() {
@@ -129,6 +148,8 @@ class PeerToPeerCall extends palaver_call_js_1.Call {
             transportAnswer: (answer) => this.#enqueue(answer.from, answer.transport, async (connection) => {
                 if (answer.generation !== connection.generation || connection.pc.signalingState !== "have-local-offer")
                     return;
+                if (connection.isClosedByPeer)
+                    return this.#offer(answer.from, this.#reconnect(answer.from, true));
                 await connection.accept({ type: "answer", sdp: answer.sdp });
                 await this.#addMissingSections(answer.from, connection);
             }),
@@ -170,12 +191,13 @@ class PeerToPeerCall extends palaver_call_js_1.Call {
     async restoreMedia() {
         await Promise.all([...this.#connections].map(async ([peer, connection]) => {
             const { generation } = connection;
-            if (!(await connection.isPathLost(this.isSilent)))
+            const owesOffer = connection.isOfferer && !connection.isAnswered;
+            if (!owesOffer && !(await connection.isPathLost(this.isSilent)))
                 return;
             await this.#enqueue(peer, palaver_call_js_1.P2P, async () => {
                 if (connection.generation !== generation)
                     return;
-                connection.needsRestart = true;
+                connection.needsRestart = !owesOffer;
                 await this.#offer(peer, connection);
             });
         }));
@@ -236,8 +258,10 @@ class PeerToPeerCall extends palaver_call_js_1.Call {
             this.emit("connection", { peer, state });
             if (state === "connected" || state === "failed")
                 connection.report(state);
-            if (state === "connected")
+            if (state === "connected") {
                 connection.failures = 0;
+                connection.watchForSilence(() => this.#replaceSilent(peer));
+            }
             if (state === "disconnected" && connection.isOfferer && this.client.state === "joined")
                 void this.restoreMedia();
             if (state !== "failed")
@@ -247,6 +271,12 @@ class PeerToPeerCall extends palaver_call_js_1.Call {
             setTimeout(() => this.#enqueue(peer, palaver_call_js_1.P2P, async () => (isFailed() ? this.#offer(peer, connection) : undefined)), delayMs);
         };
         return connection;
+    }
+    #replaceSilent(peer) {
+        this.#reconnect(peer, true);
+        this.checkBlocked();
+        if (this.client.state === "joined")
+            this.#offerUnlessConnected(peer);
     }
     #disconnect(peer) {
         const connection = this.#connections.get(peer);

@@ -1,16 +1,36 @@
 /** Detection of the returns to a room after which no device may send without its user's consent. The rules are those of absence.py. */
-/** Time for which a page must stand still for an absence, in ms. By then, the other side has dropped the media connections. */
+import { Emitter } from "./palaver-emitter.js";
+/** Time for which a page must stand still for an absence, in ms. By then, the media node and all peers have closed their connections. */
 const SUSPENDED_MS = 35_000;
 /** Time for which a client must reconnect for an absence, in ms. Longer than the reboot of a server. */
 const OFFLINE_MS = 120_000;
 const CHECK_MS = 500;
 /** Maximum number of identities that count as known. */
 const MAX_KNOWN = 10_000;
+/** Watch of each client. The listeners share it, so that a call that replaces another knows the same people. */
+const watches = new WeakMap();
 /**
  * Call `listener` after a long absence (`away`), and when the room has started again with other people (`strangers`). The call comes before
  * media connections are restored, so a track that the listener mutes reaches nobody. Return a function that ends the watch.
  */
 export function watchAbsence(client, listener) {
+    let watch = watches.get(client);
+    if (!watch?.users) {
+        const events = new Emitter();
+        watches.set(client, (watch = { events, users: 0, end: detectAbsences(client, (reason) => events.emit("absence", reason)) }));
+    }
+    watch.users++;
+    let remove = watch.events.on("absence", (reason) => listener(reason));
+    return () => {
+        if (!remove)
+            return;
+        remove();
+        remove = null;
+        if (--watch.users === 0)
+            watch.end();
+    };
+}
+function detectAbsences(client, listener) {
     const timer = new AbsenceTimer(client, () => listener("away"));
     const hasStrangers = strangerDetector(client);
     const checkPeople = () => hasStrangers() && listener("strangers");
@@ -20,6 +40,7 @@ export function watchAbsence(client, listener) {
         checkPeople();
     };
     const interval = setInterval(() => timer.check(), CHECK_MS);
+    interval.unref?.(); // the watch must not keep Node.js running
     const cleanups = [
         () => clearInterval(interval),
         client.on("snapshot", onJoined),

@@ -44,7 +44,7 @@ export class CallController extends Emitter {
             devices.on("problem", ({ error, missing }) => this.#update({ problem: error.reason ? error : noDeviceError(missing, error) })),
             devices.on("options", (options) => this.#update({ options })),
             devices.watch(),
-            watchAbsence(client, (reason) => this.#onAbsence(reason)),
+            watchAbsence(client, (reason) => this.#media || this.#closePreview(reason)), // a call mutes its own tracks
             client.on("youRole", () => this.#update({})), // new grants change `maySend`, which is not part of the view
             client.on("state", ({ state, error = null }) => {
                 if (state === "closed")
@@ -82,12 +82,10 @@ export class CallController extends Emitter {
         if (state !== this.view.state || (problem && causeOf(problem) !== causeOf(this.view.problem)))
             this.#update({ state, problem });
     }
-    #onAbsence(reason) {
-        const sources = [...this.#activeDevices, ...(this.call?.local.has("screen") ? ["screen"] : [])];
-        if (this.#media)
-            this.#media.publisher.turnOff();
-        else
-            this.devices.close();
+    /** Close the devices after an absence before the join, as in the waiting room. */
+    #closePreview(reason) {
+        const sources = this.#activeDevices;
+        this.devices.close();
         if (sources.length > 0)
             this.#update({ absence: { reason, sources } });
     }
@@ -115,6 +113,7 @@ export class CallController extends Emitter {
             else
                 this.#update({ problem: error });
         });
+        call.on("absence", ({ reason, sources }) => this.#update({ absence: { reason, sources: sources.filter((source) => source !== "screenAudio") } }));
         call.on("state", ({ participants, recorded, audience }) => {
             if (participants === this.view.participants && recorded === this.view.recorded && audience === this.view.audience)
                 return;

@@ -2,6 +2,7 @@
  * Base classes of SFU calls and peer-to-peer calls. `Transport` wraps one RTCPeerConnection and does its signaling. `Call` manages the
  * local tracks and announces them in the room as producers.
  */
+import { watchAbsence } from "./palaver-absence.js";
 import { preferRedundancy, withAudioNack, withStereo } from "./palaver-audio.js";
 import { CallStateTracker, SOURCES, tracksOf } from "./palaver-call-state.js";
 import { Emitter } from "./palaver-emitter.js";
@@ -210,16 +211,14 @@ export class Transport {
             return false;
         if (isSilent || this.pc.connectionState !== "connected")
             return true;
-        const before = await this.#receivedBytes();
+        const before = await this.received(["bytesReceived"]);
         await new Promise((done) => setTimeout(done, SILENT_MS));
-        return this.pc.connectionState !== "connected" || (await this.#receivedBytes()) === before;
+        return this.pc.connectionState !== "connected" || (await this.received(["bytesReceived"])) === before;
     }
-    async #receivedBytes() {
-        let bytes = 0;
-        for (const { type, bytesReceived = 0 } of (await this.pc.getStats()).values())
-            if (type === "candidate-pair")
-                bytes += bytesReceived;
-        return bytes;
+    /** Return the sum of these counters over all ICE candidate pairs. */
+    async received(counters) {
+        const pairs = [...(await this.pc.getStats()).values()].filter(({ type }) => type === "candidate-pair");
+        return pairs.flatMap((pair) => counters.map((counter) => pair[counter] ?? 0)).reduce((sum, count) => sum + count, 0);
     }
     close() {
         clearTimeout(this.#timer);
@@ -241,6 +240,8 @@ export class Call extends Emitter {
     /** Remote tracks that do not fit within the limits. The call receives each of them as soon as there is room. */
     missing = [];
     #cleanups = [];
+    /** Local tracks that an absence has muted, and that nobody has muted or unmuted since. */
+    #mutedByAbsence = new WeakSet();
     #meter = new StatsMeter();
     /** Rounded values of the last quality report that the node has accepted. */
     #reported = "";
@@ -251,6 +252,7 @@ export class Call extends Emitter {
         super();
         this.client = client;
         this.state = new CallStateTracker(this);
+        this.#cleanups.push(watchAbsence(client, (reason) => this.#onAbsence(reason))); // ahead of the listeners that restore media
         this.listen({
             youMuted: ({ producers }) => this.#setModeratorMute(producers, true),
             producerResumed: ({ id }) => this.#setModeratorMute([id], false),
@@ -266,6 +268,28 @@ export class Call extends Emitter {
             network?.addEventListener?.(change, restore);
             this.#cleanups.push(() => network?.removeEventListener?.(change, restore));
         }
+    }
+    /** Mute all local tracks, also those that a moderator holds and could release. Report the tracks that others could receive. */
+    #onAbsence(reason) {
+        const sources = [];
+        for (const source of SOURCES) {
+            const local = this.local.get(source);
+            if (!local || local.muted)
+                continue;
+            const wasSent = local.track.enabled && !local.held;
+            this.setMuted(source, true).catch(() => { }); // the track is disabled even if the node cannot be told
+            if (!wasSent)
+                continue;
+            sources.push(source);
+            this.#mutedByAbsence.add(local);
+        }
+        if (sources.length > 0)
+            this.emit("absence", { reason, sources });
+    }
+    /** Unmute the tracks that an absence has muted. Never rejects: failures are emitted as `problem`. */
+    async resumeSending() {
+        const muted = [...this.local.values()].filter((local) => this.#mutedByAbsence.has(local));
+        await Promise.all(muted.map(({ source }) => this.setMuted(source, false).catch((error) => this.problem(error))));
     }
     /** Start the periodic check for incoming RTP, which detects a lost network early, and the quality reports. */
     watchMedia() {
@@ -452,12 +476,20 @@ export class Call extends Emitter {
         const local = this.local.get(source);
         if (!local)
             return false;
+        this.#mutedByAbsence.delete(local);
         local.muted = muted;
         local.track.enabled = !muted;
         this.#localChanged();
-        if (!local.producer)
+        const id = local.producer;
+        if (!id)
             return !muted;
-        const { paused } = await this.client.call(muted ? "pauseProducer" : "resumeProducer", { id: local.producer });
+        const reply = await this.client.call(muted ? "pauseProducer" : "resumeProducer", { id }).catch((error) => {
+            if (local.producer === id)
+                throw error;
+        });
+        if (!reply)
+            return !muted; // a new session has announced the track again, in its current state
+        const { paused } = reply;
         local.held = paused.moderator;
         this.#localChanged();
         return !(paused.self || paused.moderator);

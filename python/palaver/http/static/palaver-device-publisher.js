@@ -1,4 +1,5 @@
 /** Publishing, muting and switching of the local microphone, camera and screen during a call. */
+import { watchAbsence } from "./palaver-absence.js";
 import { SpeechReporter, watchLevel } from "./palaver-audio-level.js";
 import { DEVICES, mediaDevices } from "./palaver-devices.js";
 import { PalaverError } from "./palaver-errors.js";
@@ -34,6 +35,7 @@ export class DevicePublisher {
                         void this.#enqueue(source, () => this.#mute(source));
                 }
             }),
+            watchAbsence(call.client, () => this.#releaseDevices()), // also without a published track, when the call emits nothing
             call.on("unpublished", ({ source }) => this.#stopTrack(source)),
             call.on("state", () => this.#adoptReplacements()),
             call.on("connection", () => this.#speech.reset()),
@@ -79,11 +81,10 @@ export class DevicePublisher {
             await this.#reopen(source);
         });
     }
-    /** Stop sending at once, ahead of queued operations. Devices that are still opening stay off. */
-    turnOff() {
+    /** Close the camera and the screen, which the call has muted after an absence. Devices that are still opening stay off. */
+    #releaseDevices() {
         this.devices.close(DEVICES.filter((source) => !this.call.local.has(source)));
-        for (const source of DEVICES)
-            this.#mute(source).catch(() => { }); // the producer may have ended with its session
+        this.#closeCamera();
         void this.#stopSharing();
     }
     end() {
@@ -137,15 +138,19 @@ export class DevicePublisher {
         else
             this.#screenTracks[source]?.stop();
     }
-    /**
-     * Mute a source. Close a muted camera, so that its indicator light turns off. The camera stays open while the call sends a synthetic
-     * track of the application, which may be computed from the camera and could not be restored.
-     */
     async #mute(source) {
         const muted = this.call.setMuted(source, true);
-        if (source === "camera" && !this.#foreignTrack(source))
-            this.devices.close([source]);
+        if (source === "camera")
+            this.#closeCamera();
         await muted;
+    }
+    /**
+     * Close the muted camera, so that its indicator light turns off. The camera stays open while the call sends a synthetic track of the
+     * application, which may be computed from the camera and could not be restored.
+     */
+    #closeCamera() {
+        if (!this.#foreignTrack("camera"))
+            this.devices.close(["camera"]);
     }
     async #unmute(source) {
         if (this.devices.tracks[source]?.readyState === "ended")
