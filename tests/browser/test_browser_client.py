@@ -11,7 +11,7 @@ import pytest
 from aiohttp import web
 
 from harness.apps.web_app import serve_application
-from harness.browsers.browser import BrowserClient, WebSocketProxy
+from harness.browsers.browser import CLOCKS, BrowserClient, WebSocketProxy
 from harness.browsers.meeting_page import ROOM, Meeting
 from harness.inputs.candidates import ENDS, FORMS, LINES
 from harness.inputs.ice_urls import RIGHT, WRONG
@@ -301,6 +301,11 @@ async def test_js_client_example_in_the_docs_runs_unchanged(meeting: Meeting, sh
     await ben.wait_for_video("anna")
     showing = "[...document.querySelectorAll('video')].filter((one) => one.videoWidth > 0).length === 1"
     await page.wait_for_function(showing, timeout=TIMEOUT_SECONDS * 1000)
+    await page.evaluate(CLOCKS + "skip(40_000, 40_000)")
+    await ben.wait_for_tile("anna", microphone="off", camera="off")
+    await page.get_by_role("button", name="Turn microphone and camera on again").click()
+    await ben.wait_for_tile("anna", microphone="on", camera="on")
+    await ben.wait_for_video("anna")
 
 
 async def test_chromium_rejects_the_same_ice_server_urls_as_the_server_configuration(meeting: Meeting) -> None:

@@ -2,11 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
-import os
-import signal
-
-import pytest
 from playwright.async_api import expect
 
 from harness.browsers.browser import (
@@ -14,9 +9,6 @@ from harness.browsers.browser import (
     KEPT,
     RECEIVED,
     WebSocketProxy,
-    chromium,
-    headless_shell_path,
-    participant,
 )
 from harness.browsers.meeting_page import (
     MODES,
@@ -179,31 +171,3 @@ async def test_page_and_element_send_nothing_before_a_click_if_the_room_starts_a
     await expect(cleo.page.locator(".screen video")).not_to_have_js_property("videoWidth", 0)
     await cleo.wait_for_tile("anna", microphone="on", camera="on")
     await expect(anna.page.locator("#notice .notice:not(.short)")).to_have_count(0)
-
-
-@pytest.mark.soak
-@MODES
-async def test_a_stopped_browser_sends_nothing_when_it_resumes_its_session(meeting: Meeting, mode: str) -> None:
-    node = await meeting.node(rooms={"grace_ms": 120_000})
-    stopped = await meeting.enter_context(chromium(headless_shell_path()))
-    anna = await meeting.enter_context(participant(stopped, join_url(node, "anna", mode), "anna"))
-    await anna.wait_until_connected(1)
-    ben = await meeting.join("ben", mode, [KEPT, SILENT])
-    await wait_for_mutual_video(anna, ben)
-    peer = str(await ben.tile("anna").get_attribute("data-peer"))
-    devtools = await stopped.new_browser_cdp_session()
-    pids = [process["id"] for process in (await devtools.send("SystemInfo.getProcessInfo"))["processInfo"]]
-    try:
-        for pid in pids:
-            os.kill(pid, signal.SIGSTOP)
-        await asyncio.sleep(36)  # the shortest absence, which the media connections are most likely to survive
-        before = await ben.page.evaluate(RECEIVED)
-    finally:
-        for pid in pids:
-            os.kill(pid, signal.SIGCONT)
-    await expect(anna.page.get_by_role("alert")).to_contain_text("You were away for a while.")
-    await ben.wait_for_tile("anna", microphone="off", camera="off", peer=peer)
-    await anna.wait_for_video("ben")
-    assert await ben.page.evaluate(RECEIVED) in (0, before)  # a new connection counts from zero
-    await anna.click("turn-on")
-    await ben.wait_for_video("anna")

@@ -127,7 +127,9 @@ class Bot:
         if self._file is None or self._file.is_file():
             self.client.resume_sending()
         else:
-            self._report_event("problem", message=f"{self._file} may be a live source, and is not sent after an absence")
+            self._report_event(
+                "problem", message=f"{self._file} may be a live source, and is not sent after an absence"
+            )
 
     # --- through the media node ---
 

@@ -16,7 +16,15 @@ from palaver.client.errors import ClientError, MediaEnded
 from palaver.client.media_context import MediaContext
 from palaver.client.subscription import BACKLOG
 from palaver.client.transport import is_alive, new_connection
-from palaver.rtc import CODECS, FanOut, SenderTrack, add_candidates, apply_description, close_connection, received_packets
+from palaver.rtc import (
+    CODECS,
+    FanOut,
+    SenderTrack,
+    add_candidates,
+    apply_description,
+    close_connection,
+    received_packets,
+)
 from palaver.rtc.timeline import Media
 from palaver.sdp import Description, NegotiatedSections, Offer, complete_answer, reject_all
 from palaver.timeouts import timeout_after

@@ -79,7 +79,7 @@ class PeerConnection extends palaver_call_js_1.Transport {
         this.#silenceTimer ??= setInterval(() => check().catch(() => { }), SILENCE_CHECK_MS);
     }
     get isClosedByPeer() {
-        return this.pc.getReceivers().some(({ transport }) => transport?.state === "closed");
+        return this.isAnswered && this.pc.getReceivers().some(({ transport }) => transport?.state === "closed");
     }
     close() {
         clearTimeout(this.#failureTimer);
@@ -191,7 +191,7 @@ class PeerToPeerCall extends palaver_call_js_1.Call {
     async restoreMedia() {
         await Promise.all([...this.#connections].map(async ([peer, connection]) => {
             const { generation } = connection;
-            const owesOffer = connection.isOfferer && !connection.isAnswered;
+            const owesOffer = connection.isOfferer && !connection.isAnswered && connection.pc.signalingState === "stable";
             if (!owesOffer && !(await connection.isPathLost(this.isSilent)))
                 return;
             await this.#enqueue(peer, palaver_call_js_1.P2P, async () => {

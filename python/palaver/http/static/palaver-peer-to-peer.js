@@ -105,7 +105,7 @@ class PeerConnection extends Transport {
     }
     /** Whether the peer has closed its end of the connection, which no ICE restart repairs. */
     get isClosedByPeer() {
-        return this.pc.getReceivers().some(({ transport }) => transport?.state === "closed");
+        return this.isAnswered && this.pc.getReceivers().some(({ transport }) => transport?.state === "closed");
     }
     close() {
         clearTimeout(this.#failureTimer);
@@ -230,7 +230,8 @@ export class PeerToPeerCall extends Call {
     async restoreMedia() {
         await Promise.all([...this.#connections].map(async ([peer, connection]) => {
             const { generation } = connection;
-            const owesOffer = connection.isOfferer && !connection.isAnswered; // as after a replacement without a socket
+            // A connection that has replaced a silent one while the client had no socket is not offered yet.
+            const owesOffer = connection.isOfferer && !connection.isAnswered && connection.pc.signalingState === "stable";
             if (!owesOffer && !(await connection.isPathLost(this.isSilent)))
                 return;
             await this.#enqueue(peer, P2P, async () => {
