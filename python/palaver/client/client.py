@@ -150,7 +150,7 @@ class Client:
         self._watch_absences()
         reason: asyncio.Future[Reason] = asyncio.get_running_loop().create_future()
         remove = self.on("absence", lambda event: None if reason.done() else reason.set_result(event["reason"]))
-        ended = asyncio.ensure_future(self._session.ended.wait())
+        ended: asyncio.Future[Any] = asyncio.ensure_future(self._session.ended.wait())
         try:
             await asyncio.wait([reason, ended], return_when=asyncio.FIRST_COMPLETED)
         finally:
