@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import itertools
+import signal
+import sys
 import time
 from collections.abc import AsyncIterator, Callable
 from types import SimpleNamespace
@@ -19,6 +21,7 @@ from harness.suite.waiting import wait_until
 from palaver.client import Client, connect
 from palaver.client.bot import Bot
 from palaver.client.peer_call import PeerCall
+from palaver.rtc import received_packets
 from palaver.rtc.patterns import TestTone
 
 
@@ -129,3 +132,48 @@ async def test_connection_that_is_silent_for_30_s_is_closed_and_the_call_gets_a_
         for call in calls:
             await (await hear(call)).wait_for_frames()
         assert "closed" not in states
+
+
+CALLER = """
+import asyncio, sys
+from palaver.client import TestTone, connect
+
+async def main():
+    async with connect(sys.argv[1], sys.argv[2], addresses=["127.0.0.1"]) as client:
+        room = await client.join("r")
+        await client.call_peer(next(iter(room.peers)), [TestTone()])
+        await client.wait_for_absence()
+        await asyncio.to_thread(sys.stdin.readline)
+        client.resume_sending()
+        await client.wait_for_absence()
+
+asyncio.run(main())
+"""
+
+
+@pytest.mark.soak
+async def test_stopped_program_gets_a_new_connection_and_is_heard_only_after_it_resumes_sending() -> None:
+    async with running_node(rooms={"grace_ms": 120_000}) as node, joined(node, "bob") as bob:
+        calls: list[PeerCall] = []
+        bob.answer_calls(lambda call: calls.append(call) or [])
+        alice = await asyncio.create_subprocess_exec(
+            sys.executable, "-c", CALLER, node.url, node.token("alice", "r"), stdin=asyncio.subprocess.PIPE
+        )
+        try:
+            await wait_until(lambda: bool(calls), "alice calls")
+            (call,) = calls
+            await (await hear(call)).wait_for_frames()
+            old = call.pc
+            alice.send_signal(signal.SIGSTOP)
+            await asyncio.sleep(36)  # the shortest absence
+            assert old.connectionState == "closed"
+            alice.send_signal(signal.SIGCONT)
+            await wait_until(lambda: call.state == "connected", "the call has a new connection")
+            sink = await hear(call)
+            await sink.assert_no_frames(lambda: received_packets(call.pc), count=2)
+            assert sink.frames == 0
+            alice.stdin.write(b"yes\n")
+            await sink.wait_for_frames()
+        finally:
+            alice.kill()
+            await alice.wait()
