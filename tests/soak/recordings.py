@@ -351,7 +351,7 @@ class Soak:
 
     async def _remaining_files(self) -> list[str]:
         """Return all files of recordings, except the small ones that keep a status."""
-        status_files = "-name mix.json -o -name .part -o -name .lock"
+        status_files = "-name mix.json -o -name .part -o -name .lock -o -name .upload.json"
         return (await self._shell(f"find {DISK}/palaver/recordings -type f ! \\( {status_files} \\)")).split()
 
     async def _is_disk_clean(self) -> bool:

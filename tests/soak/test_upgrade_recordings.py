@@ -115,6 +115,6 @@ async def test_recordings_that_release_0_4_left_unfinished_or_failed_are_complet
             (tmp_path / "stored").write_bytes(await asyncio.to_thread(store.read, mix["parts"][0]["objects"][0]["key"]))
             assert Mp4(tmp_path / "stored").audible_seconds(HERTZ[room]) > 1, room
         await wait_until(
-            lambda: {file.name for file in folder.glob("*/*")} <= {"mix.json", ".part", ".lock"},
+            lambda: {file.name for file in folder.glob("*/*")} <= {"mix.json", ".part", ".lock", ".upload.json"},
             lambda: f"only the statuses remain: {[*folder.glob('*/*')]}",
         )

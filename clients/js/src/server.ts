@@ -299,8 +299,8 @@ export class Admin {
     return this.call("POST", `recordings/${encodeURIComponent(id)}/retry`, options);
   }
 
-  /** Delete the files and the status of a finished recording. `unreached` names the nodes whose files may remain. */
-  async deleteRecording(id: string): Promise<{ deleted: string; unreached: string[] }> {
+  /** Delete a finished recording and its uploaded objects, except the `remaining` ones. `unreached` nodes follow when they return. */
+  async deleteRecording(id: string): Promise<{ deleted: string; unreached: string[]; remaining?: { url: string; why: string }[] }> {
     return this.call("DELETE", `recordings/${encodeURIComponent(id)}`);
   }
 

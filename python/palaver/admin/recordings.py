@@ -59,11 +59,18 @@ class RetryRecordingResult(Result):
     mix: Annotated[Mix, Meta(description="Status in which the repeated parts are `pending`.")]
 
 
+class RemainingObject(Result):
+    url: Annotated[str, Meta(description="URL of the object. `*` stands for the rest of the names of several images.")]
+    why: str
+
+
 class DeleteRecordingResult(Result):
     deleted: Annotated[str, Meta(description="Id of the recording.")]
     unreached: Annotated[
-        list[str], Meta(description="Nodes whose parts no answering node has. Their files may remain.")
+        list[str],
+        Meta(description="Nodes whose parts no answering node has. They delete their files when they return."),
     ]
+    remaining: Annotated[list[RemainingObject], Meta(description="Uploaded objects that may still exist.")] = []
 
 
 class RecordingsApi:

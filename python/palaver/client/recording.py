@@ -19,6 +19,7 @@ from msgspec import Struct
 
 from palaver.errors import PalaverError
 from palaver.rtc.timeline import AUDIO_RATE, Media
+from palaver.storage.media_files import create_private_file
 from palaver.tasks import TaskSet
 
 Kind = Literal["audio", "video"]
@@ -113,6 +114,8 @@ class Recording:
         seconds = float((frame.pts or 0) * (frame.time_base or 0))
         if self._start is None:
             self._start = seconds
+            if not self.path.exists():  # FFmpeg creates the file at its first packet
+                create_private_file(self.path)
         if isinstance(frame, VideoFrame) and self._video is not None:
             self._write_video(frame, seconds - self._start)
         elif isinstance(frame, AudioFrame) and self._audio is not None:

@@ -330,6 +330,7 @@ class NodeComponents(NodeParts):
         self.recorders = RecorderManager(live, plane.sessions, gateway, lambda: drain.is_on, door_api.execute)
         mixes = self.recorders.mixes
         mixes.cluster = RecordingCluster(name, nodes.collect_replies if nodes else None, bool(nodes) and not is_new)
+        mixes.eraser.follow(plane.register)
         recordings = plane.sessions.features.get(Recordings).controller
         recordings.unavailable_reason = self.recorders.why_no_recording
         recordings.check_capacity = self.recorders.check_capacity

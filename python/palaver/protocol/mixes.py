@@ -210,9 +210,13 @@ class Mix(Result):
         return [] if self.egress is None else self.egress.webhooks
 
     @property
+    def is_egress(self) -> bool:
+        """Whether the mix and its images are the only result. The admin API also promises the participants' files."""
+        return bool(self.key)
+
+    @property
     def needs_video(self) -> bool:
-        """Whether video is recorded. The mix is the only result of an egress, whereas the admin API promises all files."""
-        return not (self.key and self.layout == "audio")
+        return not (self.is_egress and self.layout == "audio")
 
     @property
     def is_final(self) -> bool:

@@ -25,6 +25,7 @@ from palaver.observe.child_processes import CHILDREN, lower_priority
 from palaver.protocol.mixes import RESERVED_BYTES
 from palaver.recording.media_file import OPTIONS
 from palaver.recording.recording_folder import INDEX, read_index
+from palaver.storage.media_files import create_private_file, open_private
 
 
 async def start_repair(folders: Sequence[Path]) -> asyncio.subprocess.Process:
@@ -45,7 +46,7 @@ def repair_folder(folder: Path) -> list[Path]:
 
     Wait for another repair of the folder first, so that the caller does not go on to upload a file that is still unfinished.
     """
-    with (folder / ".repair.lock").open("a+b") as lock:
+    with open(folder / ".repair.lock", "a+b", opener=open_private) as lock:
         with suppress(OSError):  # some network file systems have no locks
             fcntl.flock(lock, fcntl.LOCK_EX)
         return [path for entry in read_index(folder).files if repair_file(path := folder / entry.file)]
@@ -72,7 +73,7 @@ def repair_file(path: Path) -> bool:
             raise OSError(f"the disk has no space for a copy of {path}")
         copy = path.with_name(f".{path.name}")
         try:
-            _copy_packets(path, copy)
+            _copy_packets(path, create_private_file(copy))
             copy.replace(path)
         finally:
             copy.unlink(missing_ok=True)

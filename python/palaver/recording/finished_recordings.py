@@ -4,7 +4,7 @@
 |---|---|---|
 | `inspectRecording` | all nodes | get the status, and whether the node's part can be repeated |
 | `reopenRecording` | all nodes | begin the next attempt; nodes with a finished part only take part in its final event |
-| `eraseRecording` | all nodes | delete the files and the status |
+| `eraseRecording` | all nodes | begin to delete the files, the objects and the status, or report the progress |
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 from io import BufferedReader
-from typing import Any, TypeVar
+from typing import Any, Final, TypeVar
 
 import msgspec
 
@@ -24,10 +24,17 @@ from palaver.protocol.mixes import Mix
 from palaver.protocol.object_store import S3Store
 from palaver.protocol.types import Params
 from palaver.recording import part_folder
+from palaver.recording.eraser import Erasure, is_folder_name
 from palaver.recording.mixes import MixManager, PartReport
 from palaver.recording.recording_result import reopened_status
 from palaver.rooms.rights import RANK, is_moderator
 from palaver.storage.disk_threads import read_disk
+
+DELETE_SECONDS: Final = 6.0
+"""Time after which a deletion is answered although a store is still busy, in seconds. The admin clients wait for 10 s."""
+ERASE_SECONDS: Final = 0.5
+"""Time for which one `eraseRecording` waits for its result, in seconds. Requests between nodes time out after 2 s."""
+UNKNOWN: Final = "no node that answers has this recording"
 
 T = TypeVar("T")
 
@@ -44,6 +51,10 @@ class ChangeReport(Params):
     part: str = ""
     """Id of the part on the node's disk, if any."""
     error: str = ""
+    remaining: list[api.RemainingObject] | None = None
+    """Objects of an erased part that may still exist. None from a node of release 0.8, which deletes no objects."""
+    is_running: bool = False
+    """Whether the node's first attempt at an erasure has not ended yet."""
 
 
 class FinishedRecordings:
@@ -70,7 +81,7 @@ class FinishedRecordings:
                       lambda call: self.retry(call.path["id"], call.body.s3), api.RetryRecordingResult,
                       body=api.RetryRecordingBody),
             Operation("DELETE", "/v1/recordings/{id}", "deleteRecording",
-                      "Delete the files and the status of a finished recording at all nodes. Uploaded objects stay.",
+                      "Delete a finished recording at all nodes, and its uploaded objects.",
                       lambda call: self.delete(call.path["id"]), api.DeleteRecordingResult),
         )  # fmt: skip
 
@@ -129,19 +140,48 @@ class FinishedRecordings:
         return api.RetryRecordingResult(reopened_status(mix, body.retries, body.parts, body.at))
 
     async def delete(self, id: str) -> api.DeleteRecordingResult:
-        """Delete the files and the status of a recording at all nodes that answer. Raise ProtocolError."""
-        mix, _ = await self._find(id, None)
-        changes = await self._ask_all(self._erase, id, ChangeReport)
-        if cause := next((change.error for change in changes if change.error), ""):
-            raise ProtocolError("unavailable", f"not all files are deleted: {cause}")
-        erased = {change.part for change in changes}
-        return api.DeleteRecordingResult(id, [part.node for part in mix.parts if part.id not in erased])
+        """Delete a recording at all nodes and in the stores. Absent nodes follow when they return. Raise ProtocolError."""
+        deadline = time.monotonic() + DELETE_SECONDS
+        try:
+            mix, _ = await self._find(id, None)
+        except ProtocolError as error:
+            if error.reason != "not_found" or self._mixes.cluster.ask_others is None or not is_folder_name(id):
+                raise
+            await self._mixes.eraser.record(id)
+            raise ProtocolError("not_found", f"{UNKNOWN}; a node that has it deletes it when it returns") from None
+        await self._mixes.eraser.record(id)
+        changes, others = await self._erase_everywhere(mix, deadline)
+        if cause := next((change.error for change in changes.values() if change.error), ""):
+            raise ProtocolError("unavailable", f"not all files are deleted, and the node keeps trying: {cause}")
+        remaining = {left.url: left for change in changes.values() for left in change.remaining or ()}
+        unreached = [part.node for part in mix.parts if part.id not in changes]
+        return api.DeleteRecordingResult(id, unreached, [*remaining.values(), *others.remaining])
+
+    async def _erase_everywhere(self, mix: Mix, deadline: float) -> tuple[dict[str, ChangeReport], Erasure]:
+        """Ask all nodes to erase a recording, until each has tried or the deadline has passed.
+
+        Return the latest report for each part id, and the erasure of the objects that no answering node deletes.
+        """
+        changes: dict[str, ChangeReport] = {}
+        others = None
+        while True:
+            reports = await self._ask_all(self._erase, mix.id, ChangeReport)
+            # Of the nodes on one disk, the one that is left with the most work speaks for the part.
+            reports.sort(key=lambda report: (bool(report.error), report.is_running, len(report.remaining or ())))
+            changes |= {report.part: report for report in reports}
+            if others is None and (time.monotonic() >= deadline or not any(map(_is_searching, reports))):
+                handled = {id for id, change in changes.items() if change.remaining is not None}
+                others = self._mixes.eraser.erase_objects(mix, [part for part in mix.parts if part.id not in handled])
+            if others is not None:
+                is_running = not await others.wait(ERASE_SECONDS) or any(report.is_running for report in reports)
+                if not is_running or time.monotonic() >= deadline:
+                    return changes, others
 
     async def _find(self, id: str, store: S3Store | None, room: str | None = None) -> tuple[Mix, list[PartReport]]:
         """Return the latest status of a finished recording, and the reports of the nodes that know it."""
         reports = await self._ask_all(self._inspect, id, PartReport)
         if not reports or room not in (None, reports[0].mix.room):
-            raise ProtocolError("not_found", "no node that answers has this recording")
+            raise ProtocolError("not_found", UNKNOWN)
         mix = max((report.mix for report in reports), key=lambda mix: (mix.retries, mix.ended))
         if any(not report.mix.is_final and (report.part or not mix.is_final) for report in reports):
             raise ProtocolError("wrong_state", "the recording is not finished")
@@ -170,10 +210,16 @@ class FinishedRecordings:
             return self._describe(error)
 
     async def _erase_here(self, call: OperationCall) -> ChangeReport:
-        try:
-            return ChangeReport(await self._mixes.erase(call.path["id"]))
-        except OSError as error:
-            return self._describe(error)
+        erasure = self._mixes.eraser.erase(call.path["id"])
+        has_tried = await erasure.wait(ERASE_SECONDS)
+        error = "" if erasure.error is None else self._describe(erasure.error).error
+        return ChangeReport(erasure.part, error, erasure.remaining, is_running=not has_tried)
 
-    def _describe(self, error: OSError) -> ChangeReport:
-        return ChangeReport(error=f"{error.strerror or error} at {self._mixes.cluster.name or 'the node'}")
+    def _describe(self, error: OSError | ValueError) -> ChangeReport:
+        cause = getattr(error, "strerror", None) or error
+        return ChangeReport(error=f"{cause} at {self._mixes.cluster.name or 'the node'}")
+
+
+def _is_searching(report: ChangeReport) -> bool:
+    """Return whether a node does not know yet which part it has."""
+    return report.is_running and not report.part

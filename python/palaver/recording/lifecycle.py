@@ -2,7 +2,8 @@
 
     RECORD → REPAIR → MIX → UPLOAD → CONCLUDE → RELEASE → RETAIN → REMOVE → DONE
 
-The sources of a part are the participants' files. A step that fails has a `Cause`:
+The sources of a part are the participants' files. Those of an egress are never uploaded, and stay only for a retry.
+A step that fails has a `Cause`:
 
 | cause | the step is repeated | then, in REPAIR | in MIX | in UPLOAD |
 |---|---|---|---|---|
@@ -50,7 +51,7 @@ class Step(Enum):
     CONCLUDE = auto()
     """Agree with the other nodes on the final status, and announce it."""
     RELEASE = auto()
-    """Delete the credentials, and the files that `recording.delete_uploaded` names."""
+    """Delete the credentials, the files that an egress has not requested, and those that `recording.delete_uploaded` names."""
     RETAIN = auto()
     """Keep the files until the retention time is over."""
     KEEP = auto()
@@ -214,6 +215,12 @@ def is_confirmed(mix: Mix, part: RecordingPart, files: PartFiles) -> bool:
     if part.path and mix.layout != "none":
         return bool(part.objects)
     return len(confirmed_sources(part, files)) == len(files.sources)
+
+
+def keeps_sources(mix: Mix, part: RecordingPart, files: PartFiles) -> bool:
+    """Return whether the sources of a part outlast RELEASE. Those of an egress only do if a retry may have to mix them."""
+    is_mixed = files.has_mix or (part.state == "complete" and bool(part.path))
+    return not (mix.is_egress and (is_mixed or part.state == "aborted"))
 
 
 def confirmed_sources(part: RecordingPart, files: PartFiles) -> list[str]:

@@ -17,6 +17,8 @@ from typing import Any, Final
 import av
 from av import Packet
 
+from palaver.storage.media_files import open_private
+
 SUFFIXES: Final = {"": ".webm", "VP8": ".webm", "VP9": ".webm", "AV1": ".webm", "H264": ".mkv"}
 """File suffixes by video codec; empty: audio only."""
 DECODERS: Final = {"VP8": "vp8", "VP9": "libvpx-vp9", "AV1": "libdav1d", "H264": "h264"}
@@ -53,7 +55,7 @@ class MediaFile:
         self._audio_end_ms = 0
         """End time of the audio written so far, in milliseconds since the start of the file."""
         # The lock lasts as long as the process, and keeps `file_repair` away from the file.
-        self._lock = self.path.open("wb")
+        self._lock = open(self.path, "wb", opener=open_private)  # noqa: SIM115
         with suppress(OSError):  # some network file systems have no locks
             fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         self._container = av.open(str(self.path), "w", container_options=OPTIONS)

@@ -34,10 +34,11 @@ from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.requests import AdminRequest, decode_response
 from palaver.features.recording.state import RecordingState, requested_id
 from palaver.protocol.errors import ProtocolError
-from palaver.protocol.mixes import LOCK_FILE, Mix, RecordingPart
+from palaver.protocol.mixes import Mix, RecordingPart
 from palaver.protocol.object_store import S3Store, store_problem
 from palaver.protocol.webhooks import EventName
 from palaver.recording import part_folder, retention
+from palaver.recording.eraser import DetachedPart, RecordingEraser, is_folder_name
 from palaver.recording.lifecycle import PartLife, Step, StepFailed, why_no_retry
 from palaver.recording.part_processor import PartProcessor, cause_of
 from palaver.recording.recording_result import final_status, reopened_status, with_egress_of
@@ -152,28 +153,30 @@ class MixManager:
         self._recordings: dict[str, _Recording] = {}
         self._tasks = TaskSet(lambda name, error: log.error("a task has failed", exc_info=error, extra={"task": name}))
         self._is_closed = False
+        self._has_loaded = asyncio.Event()
+        self.eraser = RecordingEraser(settings, self._tasks, self._detach, self._recordings.keys())
         self.disk_use = retention.DiskUse()
         self.part_operation = Operation("GET", "/parts/{id}", "getRecordingPart", "", self._report, PartReport | None)
         """Operation with which other nodes ask for this node's part of a recording."""
 
     async def run(self) -> None:
         """Load the recordings that are stored on the disk, resume the unfinished ones, and follow the rooms."""
-        has_tried = asyncio.Event()
 
         async def load() -> None:
             try:
                 await self._load_stored()
             finally:
-                has_tried.set()
+                self._has_loaded.set()
 
         async def after_loading(job: Callable[[], Awaitable[None]]) -> None:
-            await has_tried.wait()
+            await self._has_loaded.wait()
             await job()
 
         await run_independently(
             {
                 "stored recordings": load,
                 "retention of recordings": lambda: after_loading(self._sweep_repeatedly),
+                "deleted recordings": lambda: after_loading(self.eraser.run),
                 "recordings of rooms": lambda: after_loading(self._follow_rooms),
             }
         )
@@ -304,23 +307,25 @@ class MixManager:
         self._follow(recording)
         return recording.part
 
-    async def erase(self, id: str) -> str:
-        """Delete the files and the status of a finished recording. Return this node's part id. Raise OSError."""
+    async def _detach(self, id: str) -> DetachedPart | None:
+        """End all work on a deleted recording, and stop listing it. Return its part on this disk, if any. Raise OSError."""
+        await self._has_loaded.wait()
         if (recording := await self._load(id)) is None:
-            return ""
-        if recording.part:
-            if recording.task is not None:
-                # The final event precedes the stored status, and cancelling the task would not stop the thread that writes it.
-                await asyncio.wait([recording.task], timeout=MAX_POLL_SECONDS)
-                await cancel_and_wait(recording.task)
-            await on_disk(recording.folder, retention.delete_recording, recording.folder, recording.mix)
+            return None
+        # A node that was absent at the deletion may still record.
+        while not recording.mix.is_final and (await self._is_requested(recording) or self._has_recorder(id)):  # noqa: ASYNC110
+            await asyncio.sleep(CHECK_SECONDS)
+        if recording.task is not None and recording.mix.is_final:
+            # The final event precedes the stored status, and cancelling the task would not stop the thread that writes it.
+            await asyncio.wait([recording.task], timeout=MAX_POLL_SECONDS)
+        await cancel_and_wait(recording.task)
         self._forget(id)
-        return recording.part
+        return DetachedPart(recording.part, recording.mix, recording.folder) if recording.part else None
 
     async def _load(self, id: str) -> _Recording | None:
         self._update()
         recording = self._recordings.get(id)
-        if recording is None and self._settings.recording.folder and id.isprintable() and "/" not in id:
+        if recording is None and self._settings.recording.folder and is_folder_name(id):
             mix = await read_disk(self._settings.recording.folder, part_folder.read_status, self.folder_of(id))
             recording = _Recording(mix, self.folder_of(id)) if mix is not None and mix.id == id else None
         if recording is not None:
@@ -432,7 +437,7 @@ class MixManager:
         """Wait until no recorder and no other node uses the folder, and keep them out during the block."""
         with contextlib.ExitStack() as stack:
             with contextlib.suppress(OSError):  # a folder that is gone or broken fails the work in the block
-                lock = stack.enter_context(await on_disk(recording.folder, (recording.folder / LOCK_FILE).open, "a+b"))
+                lock = stack.enter_context(await on_disk(recording.folder, part_folder.open_lock, recording.folder))
                 while not await on_disk(recording.folder, part_folder.try_lock, lock):  # noqa: ASYNC110 (other processes)
                     await asyncio.sleep(CHECK_SECONDS)
             yield
@@ -490,7 +495,7 @@ class MixManager:
         elif step is Step.UPLOAD:
             part.objects = []
             sources = await on_disk(folder, part_folder.media_files, folder)
-            if part.path or sources:
+            if part.path or (sources and not mix.is_egress):
                 await self._processor.upload(mix, part, folder, lambda problem: self._set_problem(mix, problem))
         elif mix.is_final:
             await self._write(recording)

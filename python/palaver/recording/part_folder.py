@@ -6,7 +6,9 @@ import errno
 import fcntl
 import json
 import logging
+import os
 import secrets
+import zlib
 from contextlib import suppress
 from pathlib import Path
 from typing import IO, Any, Final
@@ -19,6 +21,7 @@ from palaver.protocol.object_store import S3Store
 from palaver.recording.lifecycle import PartFiles
 from palaver.storage.documents import check_document, with_version
 from palaver.storage.files import write_atomically
+from palaver.storage.media_files import create_private_folder, open_private
 from palaver.storage.unreadable import NewerFormatError, set_aside_if_damaged
 
 log = logging.getLogger(__name__)
@@ -52,8 +55,8 @@ def part_id(folder: Path) -> str:
     """Return the id of the part in a folder. Create the folder and the id if necessary. Raise OSError."""
     with suppress(FileNotFoundError):
         return (folder / PART_FILE).read_text()
-    folder.mkdir(parents=True, exist_ok=True)
-    write_atomically(folder / PART_FILE, secrets.token_hex(4).encode(), mode=0o644)
+    create_private_folder(folder)
+    write_atomically(folder / PART_FILE, secrets.token_hex(4).encode())
     return (folder / PART_FILE).read_text()
 
 
@@ -67,7 +70,7 @@ def accept(folder: Path, mix: Mix) -> str:
 
 def write_store(folder: Path, store: S3Store) -> None:
     set_aside_if_damaged(folder / STORE_FILE, msgspec.json.Decoder(S3Store).decode)
-    write_atomically(folder / STORE_FILE, msgspec.json.encode(store), mode=0o600)
+    write_atomically(folder / STORE_FILE, msgspec.json.encode(store))
 
 
 def read_store(folder: Path) -> S3Store | None:
@@ -84,9 +87,9 @@ def write_status(folder: Path, mix: Mix) -> None:
     check_format(folder)
     set_aside_if_damaged(folder / STATUS_FILE, _decode_status)
     if mix.is_final:
-        (folder / UNRELEASED_FILE).touch()
+        (folder / UNRELEASED_FILE).touch(0o600)
     content = msgspec.json.format(msgspec.json.encode(with_version(mix)), indent=2)
-    write_atomically(folder / STATUS_FILE, content + b"\n", mode=0o644)
+    write_atomically(folder / STATUS_FILE, content + b"\n")
 
 
 def read_status(folder: Path) -> Mix | None:
@@ -183,11 +186,22 @@ def downloads(folder: Path, mix: Mix) -> tuple[dict[str, Path], list[str]]:
     return {path.name: path for path in paths if not path.is_symlink()}, absent
 
 
+def draft_of_mix(folder: Path, target: Path, process: str) -> Path:
+    """Return the hidden file beside `target` to which a process writes the mix of a folder."""
+    return target.with_name(f".{zlib.crc32(os.fsencode(folder.resolve() / target.name)):08x}.{process}.part")
+
+
+def discard_drafts(folder: Path, target: Path) -> None:
+    """Delete the drafts that killed mixers have left. Raise OSError."""
+    for draft in target.parent.glob(draft_of_mix(folder, target, "*").name):
+        draft.unlink(missing_ok=True)
+
+
 def write_receipt(folder: Path, draft: Path, path: Path) -> None:
     """Note that the finished mix `draft` is about to get the name `path`. Raise OSError."""
     stat = draft.stat()
     receipt = str(path.absolute()), stat.st_size, stat.st_mtime_ns
-    write_atomically(folder / RECEIPT_FILE, msgspec.json.encode(receipt), mode=0o644)
+    write_atomically(folder / RECEIPT_FILE, msgspec.json.encode(receipt))
 
 
 def discard_unstored_mix(folder: Path) -> None:
@@ -205,7 +219,7 @@ def discard_unstored_mix(folder: Path) -> None:
 
 def try_reopen(folder: Path, mix: Mix, store: S3Store | None) -> bool:
     """Store the status with which a retry begins, and its store. Return False if the folder is locked. Raise OSError."""
-    with (folder / LOCK_FILE).open("a+b") as lock:
+    with open_lock(folder) as lock:
         is_locked, stored = try_lock(lock), read_status(folder)
         if stored is not None and stored.retries >= mix.retries:  # a node on the same disk was first
             return True
@@ -214,6 +228,11 @@ def try_reopen(folder: Path, mix: Mix, store: S3Store | None) -> bool:
                 write_store(folder, store)
             write_status(folder, mix)
         return is_locked
+
+
+def open_lock(folder: Path) -> IO[bytes]:
+    """Open the LOCK_FILE of a folder, without locking it. Raise OSError."""
+    return open(folder / LOCK_FILE, "a+b", opener=open_private)
 
 
 def try_lock(file: IO[bytes]) -> bool:

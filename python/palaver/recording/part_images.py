@@ -5,7 +5,7 @@ The mixer writes the images to a hidden folder of the recording. They get their 
 
 from __future__ import annotations
 
-import filecmp
+import hashlib
 import shutil
 from collections.abc import Iterator
 from contextlib import suppress
@@ -13,10 +13,16 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final
 
+import msgspec
+
 from palaver.protocol.mixes import IMAGE_SUFFIX, Mix, RecordingPart
 from palaver.recording.lifecycle import StepFailed
+from palaver.storage.files import write_atomically
+from palaver.storage.media_files import create_private_file, create_private_folder
 
 IMAGES_FOLDER: Final = ".images"
+DIGESTS_FILE: Final = ".images.json"
+"""File with the SHA-256 of each deleted original, by its name. The digests tell copies from the images of later recordings."""
 
 
 def image_file(folder: Path, position: int, index: int) -> Path:
@@ -39,18 +45,38 @@ def copy_images(folder: Path, mix: Mix, part: RecordingPart) -> None:
         target = Path(name)
         if not target.resolve().is_relative_to(folder.parent.resolve()):
             raise StepFailed(f"{name} leads out of recording.folder through a symbolic link")
-        target.parent.mkdir(parents=True, exist_ok=True)
-        shutil.copyfile(file, target)
+        create_private_folder(target.parent)
+        shutil.copyfile(file, create_private_file(target))
 
 
-def delete_copies(folder: Path, mix: Mix, part: RecordingPart) -> None:
-    """Delete the results of `copy_images`, except those that a later recording has replaced. Raise OSError."""
+def find_copies(folder: Path, mix: Mix, part: RecordingPart) -> Iterator[Path]:
+    """Yield the results of `copy_images`, except those that a later recording has replaced. Raise OSError or ValueError."""
+    digests = _read_digests(folder)
     for file, name in named_images(folder, mix, part):
-        with suppress(FileNotFoundError, NotADirectoryError):
-            if Path(name).is_relative_to(folder.parent) and filecmp.cmp(file, name, shallow=False):
-                Path(name).unlink()
+        copy = Path(name)
+        if copy.is_relative_to(folder.parent) and copy.is_file():
+            with suppress(FileNotFoundError):
+                if _digest(copy) == (digests.get(file.name) or _digest(file)):
+                    yield copy
+
+
+def replace_originals_by_digests(folder: Path) -> None:
+    """Delete the originals in such a way that `find_copies` still works. Raise OSError or ValueError."""
+    if digests := {file.name: _digest(file) for file in folder.glob(f"{IMAGES_FOLDER}/*")}:
+        write_atomically(folder / DIGESTS_FILE, msgspec.json.encode(_read_digests(folder) | digests))
+    delete_originals(folder)
 
 
 def delete_originals(folder: Path) -> None:
     with suppress(FileNotFoundError):
         shutil.rmtree(folder / IMAGES_FOLDER)
+
+
+def _read_digests(folder: Path) -> dict[str, str]:
+    with suppress(FileNotFoundError):
+        return msgspec.json.decode((folder / DIGESTS_FILE).read_bytes(), type=dict[str, str])
+    return {}
+
+
+def _digest(file: Path) -> str:
+    return hashlib.sha256(file.read_bytes()).hexdigest()

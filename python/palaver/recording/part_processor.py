@@ -57,7 +57,7 @@ def cause_of(error: Exception) -> Cause:
 
 
 async def run_uploader(job: UploadJob) -> UploadResult:
-    """Make one attempt at an upload or a probe, in a process."""
+    """Make one attempt at an upload, a probe or a deletion, in a process."""
     try:
         async with _process("palaver.recording.upload", stdin=PIPE) as process:
             assert process.stdin is not None and process.stdout is not None, "stdin and stdout are pipes"
@@ -155,7 +155,7 @@ class PartProcessor:
         self.requested_stores[mix.id] = requested
         try:
             result = await self.uploads.upload(requested, folder, list_files, note)
-        except _MixGone:  # as after a failed mix, the sources are uploaded, and a retry mixes again
+        except _MixGone:  # as after a failed mix, any wanted sources are uploaded, and a retry mixes again
             part.path, part.bytes, part.error = "", 0, f"the mix {part.path} has been removed before its upload"
             result = await self.uploads.upload(requested, folder, list_files, note)
         finally:
@@ -167,22 +167,22 @@ class PartProcessor:
         if part.path and part.images and not has_store:
             _name_images(part, [f"{folder.parent}/{output.file}" for output in mix.image_outputs])
             await run_in_daemon_thread(part_images.copy_images, folder, mix, part)  # may take long on a healthy disk
-        if mix.layout == "none" or (has_store and self._wants_sources(requested)):  # the result includes sources
+        if mix.layout == "none" or (has_store and self._wants_sources(mix, requested)):  # the result includes sources
             await on_disk(folder, _raise_if_gone, folder)
             await _note_absent_files(part, folder)
         if mix.layout == "none" and not await on_disk(folder, _has_media, part, folder):
             raise StepFailed("all media files have been removed from the recording's folder")
 
-    def _wants_sources(self, requested: S3Store | None) -> bool:
+    def _wants_sources(self, mix: Mix, requested: S3Store | None) -> bool:
         """Return whether the store gets the participants' files in addition to a mix."""
-        return requested is None and self._settings.recording.upload_sources
+        return requested is None and not mix.is_egress and self._settings.recording.upload_sources
 
     def _object_keys(
         self, mix: Mix, part: RecordingPart, folder: Path, requested: S3Store | None
     ) -> tuple[dict[str, str], dict[str, str]]:
         """Return the key for each file to upload, the mix first, and the fallback keys. Raise StepFailed or _MixGone.
 
-        Without a mix, every store gets the participants' files.
+        Without a mix, every store gets the participants' files, except those of an egress.
         """
         _raise_if_gone(folder)
         prefix = "" if requested else self._settings.recording.s3_prefix
@@ -200,7 +200,7 @@ class PartProcessor:
             _name_images(part, [prefix + output.key for output in mix.image_outputs])
             for file, key in part_images.named_images(folder, mix, part):
                 keys[str(file)] = key
-        if not keys or self._wants_sources(requested):
+        if not (keys or mix.is_egress) or self._wants_sources(mix, requested):
             files = [
                 *part_folder.media_files(folder),
                 *folder.glob(part_folder.SCENES_FILE),

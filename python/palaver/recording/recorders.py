@@ -51,6 +51,7 @@ from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings, RecordingSettings
 from palaver.storage.disk_access import DiskTimeoutError
 from palaver.storage.disk_threads import on_disk
+from palaver.storage.media_files import create_private_folder
 from palaver.tasks import cancel_and_wait, run_in_daemon_thread, run_independently
 from palaver.timeouts import timeout_after
 
@@ -440,7 +441,7 @@ def _storage_problem(settings: RecordingSettings) -> str:
     if problem := missing_packages(settings):  # a reload has changed the settings
         return problem
     try:
-        os.makedirs(folder, exist_ok=True)
+        create_private_folder(Path(folder))
         free = shutil.disk_usage(folder).free
     except OSError as error:
         return f"recording.folder cannot be used ({error.strerror})"

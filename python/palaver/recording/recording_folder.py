@@ -20,10 +20,11 @@ import msgspec
 from msgspec import Struct
 
 from palaver.client.recording import RecordingError
-from palaver.protocol.mixes import LOCK_FILE, RESERVED_BYTES
+from palaver.protocol.mixes import RESERVED_BYTES
 from palaver.recording.media_file import MediaFile
-from palaver.recording.part_folder import check_format
+from palaver.recording.part_folder import check_format, open_lock
 from palaver.storage.documents import with_version
+from palaver.storage.media_files import create_private_file, create_private_folder, open_private
 from palaver.storage.unreadable import set_aside
 from palaver.text.file_names import replace_unsafe, shorten
 
@@ -123,7 +124,7 @@ class RecordingFolder:
         self.path = path
         started = datetime.now(UTC)
         try:
-            path.mkdir(parents=True, exist_ok=True)
+            create_private_folder(path)
             self.index = read_index(path)
         except FileNotFoundError:
             self.index = RecordingIndex(room, started)
@@ -139,7 +140,7 @@ class RecordingFolder:
         self._start = now - (started - self.index.started).total_seconds()
         self._open_files: list[tuple[RecordedFile, MediaFile]] = []
         self.save(now)
-        self._in_use = (path / LOCK_FILE).open("a+b")
+        self._in_use = open_lock(path)
         with suppress(OSError):  # some network file systems have no locks
             fcntl.flock(self._in_use, fcntl.LOCK_SH | fcntl.LOCK_NB)
 
@@ -189,7 +190,7 @@ class RecordingFolder:
         return file
 
     def add_scene(self, now: float, streams: list[LiveStream]) -> None:
-        with (self.path / SCENES).open("ab") as file:
+        with open(self.path / SCENES, "ab", opener=open_private) as file:
             file.write(msgspec.json.encode(Scene(round(now - self._start, 3), streams)) + b"\n")
 
     def add_missing(self, message: str) -> None:
@@ -220,6 +221,7 @@ class RecordingFolder:
         temporary = self.path / f".{INDEX}"
         with _lock(self.path):
             self._merge_stored_index()
+            create_private_file(temporary)
             temporary.write_bytes(msgspec.json.format(msgspec.json.encode(with_version(self.index)), indent=2) + b"\n")
             temporary.replace(self.path / INDEX)
 

@@ -6,8 +6,11 @@ from typing import Final
 
 from palaver.protocol.object_store import S3Store
 
+UPLOAD_ACTIONS: Final = "s3:PutObject"
+DELETION_ACTIONS: Final = "s3:GetObject, s3:DeleteObject and s3:ListBucket"
+
 _CREDENTIALS: Final = "check {accessKey} and {secret}"
-_PERMISSION: Final = "check {bucket}, and allow s3:PutObject for the object's key to {accessKey}"
+_PERMISSION: Final = "check {bucket}, and allow {actions} for the object's key to {accessKey}"
 _BUCKET: Final = "create the bucket, or correct {bucket}"
 _REGION: Final = "check {region}"
 _OPTIONS: Final = "check {endpoint}, and leave out options that the store lacks, such as tagging"
@@ -58,12 +61,13 @@ def is_refusal(code: str, status: int) -> bool:
     return code in REFUSALS or status in REFUSAL_STATUSES
 
 
-def explain_response(code: str, status: int, store: S3Store, is_configured: bool) -> str:
+def explain_response(code: str, status: int, store: S3Store, is_configured: bool, actions: str = UPLOAD_ACTIONS) -> str:
     """Return the message for an error response. `is_configured` selects the names of settings over those of a request."""
     advice = REFUSALS.get(code) or REFUSAL_STATUSES.get(status) or _PASSING_ERRORS.get(code, "")
     answer = f"status {status}" if code in ("", str(status)) else f"{code[:60]} ({status})"
     # A store that expects the bucket in the path takes the start of the key for the bucket.
     may_need_path = advice in (_BUCKET, _PERMISSION) or status in (404, 405)
+    advice = advice.replace("{actions}", actions)
     return f"the store has answered {answer}{_advise(advice, may_need_path, store, is_configured)}"
 
 

@@ -20,6 +20,7 @@ ROOM_CONTENT_KIND: Final = "room content"
 SESSION_ENDS_KIND: Final = "session ends"
 TURN_REVOCATION_KIND: Final = "turn revocation"
 LIFTED_BAN_KIND: Final = "lifted ban"
+DELETED_RECORDING_KIND: Final = "deleted recording"
 
 HOUR: Final = 3600.0
 DAY: Final = 24 * HOUR
@@ -52,6 +53,7 @@ KINDS: Final = {
     MEETING_END_KIND: RecordKind(2 * HOUR, "a room may keep the promotions of an earlier meeting"),
     ROOM_CONTENT_KIND: RecordKind(0.0, "a room may get the kept messages of an earlier meeting"),
     SESSION_ENDS_KIND: RecordKind(DAY, "a removed client may return by itself"),
+    DELETED_RECORDING_KIND: RecordKind(DAY, "a node that was offline may keep a deleted recording"),
     TURN_REVOCATION_KIND: RecordKind(
         0.0,  # a revocation ends when its credentials expire
         "revoked TURN credentials may work again",

@@ -144,7 +144,7 @@ class Admin:
         return cast("types.RetryRecordingResult", self.call("POST", path, to_fields(options)))
 
     def delete_recording(self, id: str) -> types.DeleteRecordingResult:
-        """Delete the files and the status of a finished recording at all nodes. Uploaded objects stay."""
+        """Delete a finished recording at all nodes, and its uploaded objects. `remaining` names any that are left."""
         return cast("types.DeleteRecordingResult", self.call("DELETE", f"recordings/{to_segment(id)}"))
 
     def mixes(self, **filters: Unpack[types.MixFilters]) -> list[types.Mix]:

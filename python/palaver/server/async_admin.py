@@ -147,7 +147,7 @@ class AsyncAdmin:
         return cast("types.RetryRecordingResult", await self.call("POST", path, to_fields(options)))
 
     async def delete_recording(self, id: str) -> types.DeleteRecordingResult:
-        """Delete the files and the status of a finished recording at all nodes. Uploaded objects stay."""
+        """Delete a finished recording at all nodes, and its uploaded objects. `remaining` names any that are left."""
         return cast("types.DeleteRecordingResult", await self.call("DELETE", f"recordings/{to_segment(id)}"))
 
     async def mixes(self, **filters: Unpack[types.MixFilters]) -> list[types.Mix]:

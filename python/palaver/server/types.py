@@ -727,11 +727,19 @@ class RetryRecordingResult(TypedDict):
     """Status in which the repeated parts are `pending`."""
 
 
+class RemainingObject(TypedDict):
+    url: str
+    """URL of the object. `*` stands for the rest of the names of several images."""
+    why: str
+
+
 class DeleteRecordingResult(TypedDict):
     deleted: str
     """Id of the recording."""
     unreached: list[str]
-    """Nodes whose parts no answering node has. Their files may remain."""
+    """Nodes whose parts no answering node has. They delete their files when they return."""
+    remaining: NotRequired[list[RemainingObject]]
+    """Uploaded objects that may still exist."""
 
 
 class ChangedFlagResult(TypedDict):

@@ -520,7 +520,9 @@ class RecordingSettings(Struct, frozen=True, forbid_unknown_fields=True):
         "How long local files stay after a recording's final event, if a store has confirmed the result. Also applies to earlier "
         "recordings. -1: forever.",
     ] = -1
-    upload_sources: Annotated[bool, "Upload the participants' files to s3_bucket even if a recording has a mix."] = True
+    upload_sources: Annotated[
+        bool, "Upload the participants' files to s3_bucket beside a mix. An egress never does."
+    ] = True
 
 
 class EventSettings(Struct, frozen=True, forbid_unknown_fields=True):

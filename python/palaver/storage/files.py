@@ -10,10 +10,10 @@ from palaver.storage.disk_access import accesses_disk
 
 
 @accesses_disk
-def write_atomically(path: Path, data: bytes, mode: int = 0o600) -> None:
-    """Replace a file by way of a temporary one, with fsync of the file and of its directory. Raise OSError."""
+def write_atomically(path: Path, data: bytes) -> None:
+    """Replace a file by way of a temporary one with mode 0600, with fsync of the file and of its directory. Raise OSError."""
     temporary = path.with_name(f".{path.name}.{threading.get_native_id()}")
-    descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, mode)
+    descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
     try:
         with os.fdopen(descriptor, "wb") as file:
             file.write(data)

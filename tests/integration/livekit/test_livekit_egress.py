@@ -123,6 +123,7 @@ async def test_livekit_egress_writes_an_mp4_with_the_audio_and_video_of_all_publ
                 )
 
             await wait_until(has_four_videos, "each camera has a file")
+            codecs = {file["codec"] for file in json.loads((folder / "recording.json").read_text())["files"]}
             await wait_for(server.egress, started.egress_id, lambda info: "carol" in info.details)
             stopped = await server.egress.stop_egress(api.StopEgressRequest(egress_id=started.egress_id))
         await server.room.delete_room(api.DeleteRoomRequest(room="room"))
@@ -148,9 +149,7 @@ async def test_livekit_egress_writes_an_mp4_with_the_audio_and_video_of_all_publ
     assert info.started_at < file.started_at < file.ended_at and info.started_at < info.ended_at
     assert file.duration / 1e9 == pytest.approx(mp4.seconds, abs=0.1)
     assert (mp4.codecs, mp4.size) == (["h264", "aac"], (320, 180))
-    assert {file["codec"] for file in json.loads((folder / "recording.json").read_text())["files"]} >= {
-        *("VP8", "H264", "VP9", "AV1")
-    }
+    assert codecs >= {"VP8", "H264", "VP9", "AV1"}
     assert min(mp4.share(color, mp4.seconds - 0.5) for color in (RED, BLUE, GREEN, YELLOW)) > 0.15
     volumes = {hertz: mp4.volume(hertz, 0, mp4.seconds) for hertz in (400, 1000, 2500)}
     assert min(volumes[400], volumes[1000]) > max(0.02, 5 * volumes[2500])
@@ -185,6 +184,7 @@ async def test_livekit_egress_writes_an_ogg_with_the_agent_left_and_a_lossy_call
         folder = tmp_path / id.removeprefix("EG_")
         await wait_until((folder / "recording.json").exists, "the recorder has joined")
         await wait_until(lambda: sum(file.seconds > 3 for file in read_index(folder).files) == 2, "both are recorded")
+        (tmp_path / "caller.webm").hardlink_to(folder / "caller.webm")  # the egress deletes the participants' files
         await egress.stop_egress(api.StopEgressRequest(egress_id=id))
         info = await wait_for(egress, id, has_ended)
 
@@ -200,7 +200,7 @@ async def test_livekit_egress_writes_an_ogg_with_the_agent_left_and_a_lossy_call
         assert ogg.volume(hertz, 0, ogg.seconds, channel) > max(
             0.02, 10 * ogg.volume(hertz, 0, ogg.seconds, 1 - channel)
         )
-    with av.open(str(folder / "caller.webm")) as file:
+    with av.open(str(tmp_path / "caller.webm")) as file:
         steps = [later - earlier for earlier, later in pairwise(packet.pts for packet in file.demux() if packet.size)]
     gaps = [number for number, step in enumerate(steps) if step > 30]
     assert 15 in [later - earlier for earlier, later in pairwise(gaps)], "all packets between two losses are recorded"
@@ -356,6 +356,8 @@ async def test_images_and_own_webhooks_of_an_egress_continue_at_the_next_owner_o
         image = Mp4(tmp_path / "images/room_00001.jpeg")
         assert [image.share(color, 0) for color in (RED, (255, 255, 255))] == pytest.approx([0.55, 0.44], abs=0.06)
 
+        await wait_until(lambda: not any(folder.rglob("*.jpeg")), "only the requested images are left")
+        assert not any(path.stat().st_mode & 0o077 for path in tmp_path.glob("images/**"))
         (tmp_path / "images/room.jpeg").write_bytes(b"of a later recording")
         admin = Admin("http://{}:{}".format(*other.node.http_address), ADMIN_TOKEN)
         await asyncio.to_thread(admin.delete_recording, folder.name)

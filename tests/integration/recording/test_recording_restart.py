@@ -96,6 +96,7 @@ async def test_recording_through_a_rolling_restart_ends_with_one_event_whose_fil
                     ended = time.time()
                     await server.egress.stop_egress(api.StopEgressRequest(egress_id=egress.egress_id))
                 await wait_until(lambda: any("upload has failed" in each.egress_info.details for each in events))
+                disks = {node.name for node in cluster.alive if recorded_bytes(node)}
                 with store.running():
                     await wait_until(
                         lambda: all("ended" in mix for node in cluster.alive for mix in node.get("/v1/mixes")["mixes"]),
@@ -107,7 +108,6 @@ async def test_recording_through_a_rolling_restart_ends_with_one_event_whose_fil
                         (tmp_path / file.filename).write_bytes(store.read(file.filename))
         assert sum(len(node.running.logged("a mix has ended")) for node in cluster.alive) == 1
         (mix,) = cluster.nodes[1].get("/v1/mixes?cluster=true")["mixes"]
-        disks = {node.name for node in cluster.alive if recorded_bytes(node)}
 
     assert (info.status, info.file.filename) == (api.EGRESS_COMPLETE, "call.mp4")
     assert {part["node"] for part in mix["parts"]} == disks

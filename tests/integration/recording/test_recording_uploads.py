@@ -7,12 +7,16 @@ import contextlib
 import io
 import json
 import logging
+import os
 import random
 import socket
+import time
 from collections.abc import AsyncIterator, Iterator
+from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock, patch
 
 import av
 import pytest
@@ -28,14 +32,21 @@ from harness.processes.settings import KEY_ID, SECRET, node_settings
 from harness.rtc.media import LOOPBACK
 from harness.rtc.mp4 import encoded_tone
 from harness.services.object_store import ACCESS_KEY, BUCKET, SECRET_KEY, WRITER_KEY, ObjectStore, needs_store
-from harness.suite.waiting import wait_until
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import Client, TestTone, connect
-from palaver.protocol.mixes import Mix, Mp4Options, RecordingPart
+from palaver.protocol.mixes import (
+    EgressOptions,
+    ImageOutput,
+    ImageSeries,
+    Mix,
+    Mp4Options,
+    RecordingPart,
+)
 from palaver.protocol.object_store import S3Store
 from palaver.recording import part_folder
 from palaver.recording.part_processor import PartProcessor
 from palaver.recording.recording_folder import RecordingFolder
-from palaver.recording.upload import CHUNK_BYTES, UploadJob, run_job
+from palaver.recording.upload import CHUNK_BYTES, UploadJob, UploadResult, run_job
 from palaver.server import Admin
 from palaver.settings import LiveSettings, Override, load
 
@@ -70,6 +81,22 @@ async def wait_for_audio(folder: Path) -> None:
 def is_audible(data: bytes) -> bool:
     with av.open(io.BytesIO(data)) as file:
         return max(abs(frame.to_ndarray()).max() for frame in file.decode(audio=0)) > 0.01
+
+
+def keys_in(store: ObjectStore, prefix: str) -> list[str]:
+    return [stored["Key"] for stored in store.client.list_objects_v2(Bucket=BUCKET, Prefix=prefix).get("Contents", ())]
+
+
+def settings_for(store: ObjectStore, folder: Path, **more: Any) -> dict[str, Any]:
+    credentials = {"s3_access_key": ACCESS_KEY, "s3_secret": SECRET_KEY}
+    return {"folder": str(folder), "s3_bucket": BUCKET, "s3_endpoint": store.url} | credentials | more
+
+
+async def delete(node: RunningNode, id: str) -> Any:
+    """Delete a recording, and wait for the store's answers even on a busy machine."""
+    admin = Admin("http://{}:{}".format(*node.node.http_address), ADMIN_TOKEN, TIMEOUT_SECONDS)
+    with patch("palaver.recording.finished_recordings.DELETE_SECONDS", TIMEOUT_SECONDS, create=True):
+        return await asyncio.to_thread(admin.delete_recording, id)
 
 
 async def test_interrupted_upload_continues_after_its_confirmed_chunks(store: ObjectStore, tmp_path: Path) -> None:
@@ -199,7 +226,7 @@ async def test_livekit_egress_uploads_only_to_allowed_stores_and_reveals_no_cred
     assert (head["ContentType"], head["ContentDisposition"]) == ("video/mp4", "attachment")
     assert [*head["Metadata"].values()] == ["costs"]
     assert tags == [{"Key": "team", "Value": "a"}]
-    assert len([*tmp_path.glob("*/alice.webm")]) == 2, "the store of a request has not confirmed these files"
+    assert not any(tmp_path.glob("*/alice.webm"))
     files = [file.read_bytes() for file in tmp_path.rglob("*.json")]
     visible = str([refused, uploaded, replies, files, [vars(record) for record in caplog.records]])
     assert ACCESS_KEY not in visible and SECRET_KEY not in visible
@@ -251,7 +278,7 @@ async def test_mix_outlasts_a_full_disk_and_a_signal_and_its_files_end_with_the_
             statuses = [event["mix"] for event in (await node.ask("/v1/events")).json["events"] if "mix" in event]
     assert [status["state"] for status in statuses if "ended" in status] == ["complete"]
     assert (len(mixers), is_audible(store.read("tuesday.ogg"))) == (2, True)
-    assert {file.name for file in tmp_path.rglob("*")} == {"tuesday", "mix.json", ".part", ".lock"}
+    assert {file.name for file in tmp_path.rglob("*")} == {"tuesday", "mix.json", ".part", ".lock", ".upload.json"}
 
 
 async def test_node_that_stops_just_as_its_mixer_ends_leaves_one_mix(tmp_path: Path) -> None:
@@ -262,6 +289,7 @@ async def test_node_that_stops_just_as_its_mixer_ends_leaves_one_mix(tmp_path: P
     async with running_node(recording={"folder": str(tmp_path)}, media={"embedded": False}):
         await wait_until(lambda: part_folder.read_status(folder).is_final, "the mix is repeated")
     assert [str(file) for file in tmp_path.glob("*.ogg")] == [part_folder.read_status(folder).path]
+    assert [path for path in tmp_path.rglob("*") if path.stat().st_mode & 0o077] == []
 
 
 async def test_failed_mix_uploads_its_sources_and_the_operator_repeats_it_and_deletes_the_recording(
@@ -284,42 +312,134 @@ async def test_failed_mix_uploads_its_sources_and_the_operator_repeats_it_and_de
         link.unlink()
         assert (await asyncio.to_thread(admin.retry_recording, "friday"))["mix"]["state"] == "mixing"
         await wait_until(lambda: mixes()[0].state == "complete", "the retry has succeeded")
-        assert await asyncio.to_thread(admin.delete_recording, "friday") == {"deleted": "friday", "unreached": []}
+        assert is_audible(store.read("out/friday.ogg"))
+        assert await delete(node, "friday") == {"deleted": "friday", "unreached": []}
         assert (mixes(), [*folder.parent.rglob("*")]) == ([], [link])
-    assert is_audible(store.read("out/friday.ogg"))
+    assert keys_in(store, "friday/") + keys_in(store, "out/") == []
 
 
-@pytest.mark.parametrize(
-    ("upload_sources", "sources"), [(True, ["alice.webm", "scenes.jsonl", "recording.json"]), (False, [])]
-)
+@pytest.mark.parametrize(("upload_sources", "sources"), [(True, ["alice.webm", "recording.json"]), (False, [])])
 async def test_upload_sources_decides_whether_the_bucket_gets_more_than_the_mix(
     store: ObjectStore, tmp_path: Path, upload_sources: bool, sources: list[str]
 ) -> None:
     prefix = f"sources-{upload_sources}/"
-    recording = {"folder": str(tmp_path), "s3_bucket": BUCKET, "s3_endpoint": store.url, "s3_prefix": prefix}
-    recording |= {"s3_access_key": ACCESS_KEY, "s3_secret": SECRET_KEY, "upload_sources": upload_sources}
+    folder = write_stopped_recording(tmp_path, "call")
+    recording = settings_for(store, tmp_path, s3_prefix=prefix, upload_sources=upload_sources)
+    async with running_node(recording=recording, media={"embedded": False}):
+        await wait_until(lambda: part_folder.read_status(folder).is_final, "it has ended")
+    assert {Path(key).name for key in keys_in(store, prefix)} == {"call.ogg", *sources}
+
+
+async def test_egress_leaves_only_the_requested_object_and_private_files_until_it_is_deleted(
+    store: ObjectStore, tmp_path: Path, request: pytest.FixtureRequest
+) -> None:
+    request.addfinalizer(partial(os.umask, os.umask(0o022)))
+    root, readable = tmp_path / "calls", set()
+
+    def media_files() -> set[str]:
+        """Return the names of the files with media or names of participants, and note those that others can read."""
+        names = set()
+        with contextlib.suppress(FileNotFoundError):
+            for path in tmp_path.rglob("*"):
+                readable.update([path] if path.stat().st_mode & 0o077 else [])
+                names |= {path.name} if path.is_file() and not path.name.startswith(".") else set()
+            return {name for name in names if name.endswith((".webm", ".ogg", ".jsonl", "recording.json"))}
+        return media_files()
+
+    settings = settings_for(store, root, s3_prefix="egress/")
     async with (
-        running_node(recording=recording, **PARTS) as node,
+        running_node(recording=settings, state_dir=str(tmp_path / "state"), **PARTS) as node,
         speaker(node, "r"),
         api.LiveKitAPI(http_url(node), KEY_ID, SECRET) as server,
     ):
-        output = api.EncodedFileOutput(filepath="call.ogg")
-        request = api.RoomCompositeEgressRequest(room_name="r", audio_only=True, file_outputs=[output])
-        id = (await server.egress.start_room_composite_egress(request)).egress_id
-        await wait_for_audio(tmp_path / id.removeprefix("EG_"))
+        output = api.EncodedFileOutput(filepath="talks/call.ogg")
+        composite = api.RoomCompositeEgressRequest(room_name="r", audio_only=True, file_outputs=[output])
+        id = (await server.egress.start_room_composite_egress(composite)).egress_id
+        await wait_for_audio(root)
+        assert "alice.webm" in media_files()
         await server.egress.stop_egress(api.StopEgressRequest(egress_id=id))
-        await wait_until(lambda: all(mix.is_final for mix in node.node.recorders.mixes.current()), "it has ended")
+        (mix,) = node.node.recorders.mixes.current()
+        await wait_until(lambda: not media_files() or part_folder.read_status(root / mix.id).is_final, "it has ended")
         (info,) = (await server.egress.list_egress(api.ListEgressRequest(egress_id=id))).items
+        assert (keys_in(store, "egress/"), readable) == ([info.file.filename], set())
+        assert is_audible(store.read(info.file.filename))
+        await wait_until(lambda: not media_files(), "the node has no media")
+        assert "remaining" not in await delete(node, id.removeprefix("EG_"))
+    assert (keys_in(store, "egress/"), [*root.rglob("*")], readable) == ([], [root / "talks"], set())
 
-    objects = store.client.list_objects_v2(Bucket=BUCKET, Prefix=prefix)["Contents"]
-    names = {Path(stored["Key"]).name for stored in objects}
-    assert (info.status, names) == (api.EGRESS_COMPLETE, {"call.ogg", *sources})
+
+def write_uploaded_recording(store: ObjectStore, root: Path, id: str, key: str, bucket: str = BUCKET) -> Mix:
+    """Write a finished egress whose local files are gone, and upload its mix, which has the id as its content."""
+    folder, now = root / id, time.time()
+    part = RecordingPart(part_folder.part_id(folder), 1, "a", "complete", now, now, path=str(folder / "room.ogg"))
+    Path(part.path).write_text(id)
+    target = S3Store(bucket, store.url, "", ACCESS_KEY, SECRET_KEY, force_path_style=True)
+    part.objects, part.updated = run_job(UploadJob(target, str(folder), {part.path: key})).objects, time.time()
+    mix = Mix(id, "r", 1, "audio", Mp4Options(), "complete", now, now, part.updated, parts=[part], key=key)
+    part_folder.write_status(folder, mix)
+    return mix
+
+
+async def test_deletion_spares_later_objects_covers_absent_nodes_and_versions_and_names_the_rest(
+    store: ObjectStore, tmp_path: Path
+) -> None:
+    store.client.create_bucket(Bucket="versioned")
+    store.client.put_bucket_versioning(Bucket="versioned", VersioningConfiguration={"Status": "Enabled"})
+    for id in ("monday", "friday"):
+        write_uploaded_recording(store, tmp_path, id, "daily/a b+ü.ogg")
+    write_uploaded_recording(store, tmp_path, "sunday", "call.ogg", "versioned")
+    requested = S3Store("versioned", store.url, "", ACCESS_KEY, SECRET_KEY, force_path_style=True)
+    part_folder.write_store(tmp_path / "sunday", requested)
+    (tmp_path / "sunday" / part_folder.UNRELEASED_FILE).unlink()  # keeps the credentials, like a failed recording
+    mix = write_uploaded_recording(store, tmp_path, "tuesday", "call.ogg", "foreign")
+    absent = write_uploaded_recording(store, tmp_path / "absent", "tuesday", "moved/part 2.ogg").parts[0]
+    absent.node, absent.number, absent.images = "b", 2, [ImageSeries(1, "moved/image")]
+    store.client.put_object(Bucket=BUCKET, Key="moved/image_00000.jpeg", Body=b"image")
+    absent.updated = time.time()
+    mix.parts, mix.egress = [*mix.parts, absent], EgressOptions(images=[ImageOutput("", "", "index", 1, 0, 0)])
+    part_folder.write_status(tmp_path / "tuesday", mix)
+
+    async with running_node(recording=settings_for(store, tmp_path), **PARTS) as node:
+        assert "remaining" not in await delete(node, "monday")
+        assert store.read("daily/a b+ü.ogg") == b"friday"
+        assert "remaining" not in await delete(node, "friday")
+        assert "remaining" not in await delete(node, "sunday")
+        reply = await delete(node, "tuesday")
+    foreign = {"url": f"{store.url}/foreign/call.ogg", "why": "the node has no credentials for this store"}
+    assert (reply["unreached"], reply["remaining"]) == (["b"], [foreign])
+    assert keys_in(store, "daily/") + keys_in(store, "moved/") == []
+    assert "Versions" not in store.client.list_object_versions(Bucket="versioned")
+    assert [folder.name for folder in tmp_path.iterdir()] == ["absent"]
+
+
+async def test_deletion_names_the_object_that_the_credentials_may_not_delete(
+    store: ObjectStore, tmp_path: Path
+) -> None:
+    write_uploaded_recording(store, tmp_path, "monday", "protected/call.ogg")
+    async with running_node(recording=settings_for(store, tmp_path, s3_access_key=WRITER_KEY), **PARTS) as node:
+        (left,) = (await delete(node, "monday"))["remaining"]
+    assert (left["url"], "s3:DeleteObject" in left["why"]) == (f"{store.url}/{BUCKET}/protected/call.ogg", True)
+    assert (store.read("protected/call.ogg"), [*tmp_path.iterdir()]) == (b"monday", [])
+
+
+async def test_deletion_outlasts_an_outage_of_the_store_and_a_restart(store: ObjectStore, tmp_path: Path) -> None:
+    write_uploaded_recording(store, root := tmp_path / "calls", "monday", "outage/call.ogg")
+    parts = PARTS | {"state_dir": str(tmp_path / "state")}
+    unreachable = AsyncMock(return_value=UploadResult(error="the store does not answer"))
+    async with running_node(recording=settings_for(store, root), **parts) as node:
+        with patch("palaver.recording.eraser.run_uploader", unreachable):
+            (left,) = (await delete(node, "monday"))["remaining"]
+            assert left["why"] == "the deletion will be repeated: the store does not answer"
+            assert (await node.ask("/v1/mixes")).json["mixes"] == []
+            await node.node.close()
+    assert keys_in(store, "outage/")
+    async with running_node(recording=settings_for(store, root), **parts):
+        await wait_until(lambda: not any(root.iterdir()), "the deletion is complete")
+    assert keys_in(store, "outage/") == []
 
 
 @pytest.mark.soak  # test_livekit_egress_requests.py shows that no two rooms share a key
-async def test_rooms_with_similar_names_get_their_own_objects_and_local_files(
-    store: ObjectStore, tmp_path: Path
-) -> None:
+async def test_rooms_with_similar_names_get_their_own_objects(store: ObjectStore, tmp_path: Path) -> None:
     rooms = [f"tenant/{'0' * 60}: +49 room {number}" for number in (1041, 1042)]
     recording = {"folder": str(tmp_path), "s3_bucket": BUCKET, "s3_endpoint": store.url, "s3_prefix": "tenants/"}
     recording |= {"s3_access_key": ACCESS_KEY, "s3_secret": SECRET_KEY}
@@ -343,13 +463,10 @@ async def test_rooms_with_similar_names_get_their_own_objects_and_local_files(
         parts = {mix.room: mix.parts[0] for mix in mixes()}
 
     for room, info in zip(rooms, started, strict=True):
-        local = Path(parts[room].path)
-        assert (local.parent, is_audible(local.read_bytes())) == (tmp_path, True)
-        assert store.read(f"tenants/{room}.ogg") == local.read_bytes()
+        assert (Path(parts[room].path).parent, is_audible(store.read(f"tenants/{room}.ogg"))) == (tmp_path, True)
         assert info.file.filename == f"{room}.ogg"
-    assert len({part.path for part in parts.values()}) == 2
     keys = [uploaded.key for part in parts.values() for uploaded in part.objects]
-    assert len(set(keys)) == len(keys) == 8  # twice the mix, alice.webm, the scenes and the index
+    assert len(set(keys)) == len(keys) == 2
 
 
 async def test_egress_that_release_0_4_left_unfinished_is_uploaded_under_its_old_key(

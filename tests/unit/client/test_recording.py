@@ -52,7 +52,7 @@ async def test_client_recording_keeps_audio_from_before_the_first_video_frame(su
         await file.write(sound(50 + number))
     await file.close()
     pictures, size, seconds = content(file.path)
-    assert (pictures, size) == (5, (320, 240))
+    assert (pictures, size, file.path.stat().st_mode & 0o077) == (5, (320, 240), 0)
     assert seconds == pytest.approx(1.1, abs=0.1)
 
 

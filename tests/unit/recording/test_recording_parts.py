@@ -6,6 +6,7 @@ import asyncio
 import errno
 import json
 import os
+import time
 from collections.abc import AsyncIterator
 from functools import partial
 from pathlib import Path
@@ -26,6 +27,7 @@ from palaver.protocol.object_store import S3Store, store_problem
 from palaver.recording import lifecycle, mixes, part_folder
 from palaver.recording.finished_recordings import FinishedRecordings
 from palaver.recording.recording_result import final_status, part_spans
+from palaver.records.replicated_store import ReplicatedEntryStore
 from palaver.sdp.local_candidates import is_marked, mark_offer
 from palaver.settings import LiveSettings, RecordingSettings
 from palaver.tasks import cancel_and_wait
@@ -39,6 +41,7 @@ class Nodes:
     def __init__(self, directory: Path) -> None:
         self._directory, self.events = directory, []
         self.running: dict[str, tuple[mixes.MixManager, asyncio.Task[None]]] = {}
+        self.records: dict[str, ReplicatedEntryStore] = {}
         mix = Mix("monday", "room", 1, "none", Mp4Options(), "recording", 100, 100)
         for number, (disk, span) in enumerate(SPANS.items(), 1):
             (folder := directory / disk / mix.id).mkdir(parents=True)
@@ -60,6 +63,8 @@ class Nodes:
             closed_room = AsyncMock(return_value=AdminResponse(404, b""))
             manager = mixes.MixManager(LiveSettings(settings), sessions, closed_room, lambda id: False)
             manager.cluster = mixes.RecordingCluster(name, partial(self._ask_others, name), has_other_disks=True)
+            self.records[name] = ReplicatedEntryStore(None, LiveSettings(settings), time.time)
+            manager.eraser.follow(self.records[name])
             self.running[name] = manager, asyncio.create_task(manager.run())
 
     async def _ask_others(self, asker: str, data: bytes) -> list[AdminResponse]:
@@ -75,6 +80,9 @@ class Nodes:
         manager, task = self.running.pop(name)
         await cancel_and_wait(task)
         await manager.close()
+
+    def replicate(self, source: str, target: str) -> None:
+        self.records[target].apply_replicated(self.records[source].records())
 
     def admin(self, name: str) -> FinishedRecordings:
         return FinishedRecordings(self.running[name][0])
@@ -212,7 +220,7 @@ async def test_retry_at_any_node_repeats_the_failed_part_and_ends_with_one_furth
         await nodes.admin(asked).retry("monday", None)
 
 
-async def test_deletion_needs_a_finished_recording_and_names_the_nodes_that_keep_their_parts(
+async def test_deletion_needs_a_finished_recording_and_names_the_absent_nodes_which_follow_later(
     nodes: Nodes, tmp_path: Path
 ) -> None:
     nodes.start("a1", "a2", "b")
@@ -229,8 +237,22 @@ async def test_deletion_needs_a_finished_recording_and_names_the_nodes_that_keep
         with pytest.raises(ProtocolError, match="no node that answers"):
             await nodes.admin("b").delete(id)
     nodes.start("c")
-    await nodes.admin("b").delete("monday")
-    assert not any(tmp_path.glob("*/monday"))
+    nodes.replicate("b", "c")
+    await wait_until(lambda: not any(tmp_path.glob("*/monday")), "the returned node has deleted its part")
+    assert not nodes.running["c"][0].current()
+
+
+async def test_node_that_returns_with_an_unfinished_part_of_a_deleted_recording_drops_it_without_an_event(
+    nodes: Nodes, tmp_path: Path
+) -> None:
+    nodes.start("c", wait_seconds=0.05)
+    await nodes.final_event()
+    assert (await nodes.admin("c").delete("monday")).unreached == ["a", "b"]
+    nodes.start("a")
+    await wait_until(lambda: any("the last node" in event.reason for event in nodes.events), "a waits for the others")
+    nodes.replicate("c", "a")
+    await wait_until(lambda: not (tmp_path / "a" / "monday").exists(), "the returned node has deleted its part")
+    assert (nodes.running["a"][0].current(), len(nodes.finals)) == ([], 1)
 
 
 @pytest.mark.parametrize(

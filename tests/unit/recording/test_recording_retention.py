@@ -9,7 +9,7 @@ import pytest
 from harness.processes.settings import node_settings
 from palaver.errors import SettingsError
 from palaver.recording import part_folder
-from palaver.recording.retention import delete_recording, sweep
+from palaver.recording.retention import delete_media, sweep
 from palaver.settings import RecordingSettings, load
 
 ENDED = 1000
@@ -76,16 +76,51 @@ def test_recording_is_deleted_although_its_final_status_is_not_stored(tmp_path: 
     folder = write_recording(tmp_path, state="mixing")
     mix = part_folder.read_status(folder)
     mix.state = "complete"
-    delete_recording(folder, mix)
-    assert not folder.exists()
+    delete_media(folder, mix)
+    assert remaining(tmp_path) == set()
 
 
 def test_later_mix_with_the_name_of_a_deleted_one_stays(tmp_path: Path) -> None:
     folder = write_recording(tmp_path)
     os.utime(folder / "mix.json", (ENDED, ENDED))
     sweep(RecordingSettings(folder=str(tmp_path), retention_seconds=0), ENDED, 1000)
-    delete_recording(folder, part_folder.read_status(folder))
-    assert [file.name for file in tmp_path.iterdir()] == ["call.ogg"]
+    delete_media(folder, part_folder.read_status(folder))
+    assert remaining(tmp_path) == {"call.ogg"}
+
+
+@pytest.mark.parametrize(
+    ("state", "uploaded", "is_mixed", "expected"),
+    [
+        ("complete", ("call.ogg",), True, set()),
+        ("complete", (), True, {"call.ogg"}),
+        ("failed", (), True, {"call.ogg"}),
+        ("failed", (), False, {"alice.webm", "recording.json"}),
+        ("aborted", (), False, set()),
+    ],
+)
+def test_egress_leaves_only_its_result_or_what_a_retry_needs(
+    tmp_path: Path, state: str, uploaded: tuple, is_mixed: bool, expected: set
+) -> None:
+    folder = write_recording(tmp_path, uploaded=uploaded, state=state)
+    mix = part_folder.read_status(folder)
+    mix.key = "call.ogg"
+    if not is_mixed:
+        mix.parts[0].path = ""
+        (tmp_path / "call.ogg").rename(part_folder.draft_of_mix(folder, tmp_path / "call.ogg", "killed"))
+    part_folder.write_status(folder, mix)
+    sweep(RecordingSettings(folder=str(tmp_path)), ENDED, 1000)
+    assert (remaining(tmp_path), [*tmp_path.glob(".*")]) == (expected, [])
+
+
+@pytest.mark.parametrize(("root_mode", "modes"), [(0o755, [0o700, 0o600]), (0o2770, [0o750, 0o640])])
+def test_recording_of_an_earlier_release_becomes_private_except_for_the_group_of_a_shared_folder(
+    tmp_path: Path, root_mode: int, modes: list[int]
+) -> None:
+    folder = write_recording(tmp_path)
+    for path, mode in (tmp_path, root_mode), (folder, 0o755), (tmp_path / "call.ogg", 0o644):
+        path.chmod(mode)
+    sweep(RecordingSettings(folder=str(tmp_path)), ENDED, 1000)
+    assert [path.stat().st_mode & 0o777 for path in (folder, tmp_path / "call.ogg")] == modes
 
 
 def test_status_of_a_removed_recording_goes_when_it_is_no_longer_listed(tmp_path: Path) -> None:

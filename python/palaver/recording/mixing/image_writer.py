@@ -12,6 +12,7 @@ from av.filter import Graph
 
 from palaver.protocol.mixes import ImageOutput
 from palaver.recording.part_images import image_file
+from palaver.storage.media_files import create_private_file, create_private_folder
 
 MAX_IMAGES: Final = 10_000
 """Maximum number of files of one output in one part. At the default interval, they cover 27 hours."""
@@ -45,8 +46,8 @@ class ImageWriter:
         if self.count == 1:
             self._first_videos = videos
         file = image_file(self._folder, self._position, 0 if overwrites else self.count - 1)
-        file.parent.mkdir(exist_ok=True)
-        file.write_bytes(_encode(frame, self._output.width, self._output.height))
+        create_private_folder(file.parent)
+        create_private_file(file).write_bytes(_encode(frame, self._output.width, self._output.height))
 
 
 def _encode(frame: av.VideoFrame, width: int, height: int) -> bytes:

@@ -10,7 +10,6 @@ import functools
 import math
 import os
 import shutil
-import zlib
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
@@ -43,6 +42,7 @@ from palaver.recording.recording_folder import (
     read_index,
     read_scenes,
 )
+from palaver.storage.media_files import create_private_file, create_private_folder, open_private
 
 BLOCK_SAMPLES: Final = RATE // 5
 BLOCK_SECONDS: Final = BLOCK_SAMPLES / RATE
@@ -96,17 +96,16 @@ def mix_recording(
     files = [*_readable_files(folder, index.files, missing.setdefault, pacer.pace)]
     if not files:
         raise NothingRecorded("; ".join(["the recording has no media", *missing]))
-    job = f"{zlib.crc32(os.fsencode(folder.resolve() / target.name)):08x}"
-    partial = target.with_name(f".{job}.{os.getpid()}.part")
+    partial = part_folder.draft_of_mix(folder, target, str(os.getpid()))
     try:
-        target.parent.mkdir(parents=True, exist_ok=True)
-        for abandoned in target.parent.glob(f".{job}.*.part"):  # a killed mixer cannot clean up
-            abandoned.unlink(missing_ok=True)
+        create_private_folder(target.parent)
+        part_folder.discard_drafts(folder, target)
         if for_node:
             part_folder.discard_unstored_mix(folder)
             part_images.delete_originals(folder)
         format = format_of(target.name)
         muxer_options = {"movflags": "+faststart"} if format == "mp4" else {}
+        create_private_file(partial)
         with av.open(str(partial), "w", format=format, container_options=muxer_options) as output:
             mixer = _Mixer(
                 folder,
@@ -348,6 +347,6 @@ def _reserve_name(target: Path, note: Callable[[Path], None]) -> Path:
             continue
         note(path)
         with suppress(FileExistsError):
-            os.close(os.open(path, os.O_CREAT | os.O_EXCL))
+            os.close(open_private(path, os.O_CREAT | os.O_EXCL))
             break
     return path
