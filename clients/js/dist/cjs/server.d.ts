@@ -179,10 +179,14 @@ export declare class Admin {
     }): Promise<{
         mix: Mix;
     }>;
-    /** Delete the files and the status of a finished recording. `unreached` names the nodes whose files may remain. */
+    /** Delete a finished recording and its uploaded objects, except the `remaining` ones. `unreached` nodes follow when they return. */
     deleteRecording(id: string): Promise<{
         deleted: string;
         unreached: string[];
+        remaining?: {
+            url: string;
+            why: string;
+        }[];
     }>;
     /** Return the status of the recordings' mixes at all nodes, oldest first. `unmixed` adds the recordings without a mix. */
     mixes({ unmixed, ...filters }?: {
