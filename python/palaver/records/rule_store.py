@@ -20,6 +20,7 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
+from palaver.records.cluster_clock import MAX_CLOCK_SKEW_SECONDS
 from palaver.records.content_store import ContentStore
 from palaver.records.record_kinds import LOCK_KIND, MEETING_END_KIND, SAVED_ROOM_KIND
 from palaver.records.replicated_store import ReplicatedEntryStore, VersionedEntry
@@ -188,7 +189,7 @@ class RuleStore:
 
     def _on_opened(self, room: Room) -> None:
         self.content.restore(room)
-        if room.rules.table and room.id not in self._schedules and _has_rules(room):
+        if room.rules.table and _has_rules(room):
             self._write(room)
 
     def follow(self, room: Room) -> None:
@@ -375,13 +376,16 @@ class RuleStore:
         standings = Standings({**room.standings.by_identity})
         for participant in filter(None, map(room.find_participant, room.standings.by_identity)):
             standings.record_leave(participant, room.role_revocations, now, needs_pass=False)
-        if stored.saved is not None:
-            previous_end = stored.saved.began_after
-        else:
-            previous_end = end.end if (end := self.store.get(MEETING_END_KIND, room.id)) else 0.0
+        previous_end = self._previous_end(room.id) if stored.saved is None else stored.saved.began_after
         standings = standings.prolonged_to(until, now)
         saved = SavedRules(_saved_table(room.rules), standings, room.call, until, epoch, previous_end)
         return StoredRules(room.lock if decisions else None, decisions, frozenset(_members(room, now)), saved)
+
+    def _previous_end(self, id: str) -> float:
+        """Return the Unix time at which a room's last meeting has ended on purpose or its record has expired, or 0.0."""
+        entries = self.store.get(MEETING_END_KIND, id), self.store.get(LOCK_KIND, id)
+        latest = self.wall() + MAX_CLOCK_SKEW_SECONDS  # the history of a lifted lock ends much later
+        return max((entry.end for entry in entries if entry is not None and entry.end <= latest), default=0.0)
 
     def _put(self, id: str, record: StoredRules, until: float) -> None:
         decided_at = max((register[-1].stamp.at for register in _table_of(record, False).values()), default=0)

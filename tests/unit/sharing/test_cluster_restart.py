@@ -229,11 +229,13 @@ def test_decision_that_only_crashed_nodes_have_merges_with_a_later_one_of_the_fi
     assert cluster.rules_at("c") == ("observer", "presenter", {"title": "Plenum"}, 7)
 
 
-def test_rules_of_an_ended_meeting_do_not_merge_into_the_rules_of_the_next() -> None:
+@pytest.mark.parametrize("closes_pages", [False, True])
+def test_rules_of_an_ended_meeting_do_not_merge_into_the_rules_of_the_next(closes_pages: bool) -> None:
     cluster = Meeting(is_locked=True)
     stopped, _ = stop_bystander(cluster)
     for client in cluster.mona, cluster.paul, cluster.otto:
-        client.call("leave")
+        client.call("leave", mayReturn=closes_pages)
+    cluster.advance(21)
     cluster.enter_at("c", "olga", role="owner").call("updateRoom", maxPeers=7)
     cluster.boot(stopped)
     assert cluster.rules_at(stopped) == ("moderator", "participant", {}, 7)
