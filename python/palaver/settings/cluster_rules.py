@@ -54,10 +54,14 @@ def broken_cluster_rules(cluster: ClusterSettings, files: bool = True) -> Iterat
     if cluster.admission == "keys" and not cluster.keys and not cluster.secret:
         message = "cluster.admission by keys requires cluster.keys: without them, no node could join"
         yield InvalidSetting(("cluster.admission",), message, missing="cluster.keys")
-    for name in ("secret", "expected_machines", "start_before_stop"):
+    for name in ("secret", "expected_machines", "start_before_stop", "nats", "invitation", "seeds"):
         # Commands that skip files start no node, and do not see its --join.
         if files and getattr(cluster, name) and not cluster.enabled:
             message = f"cluster.{name} requires cluster.enabled = true: this node would serve clients alone"
+            if name in ("nats", "invitation", "seeds"):
+                message = (
+                    f"cluster.{name} has no effect while cluster.enabled is false: this node would serve clients alone"
+                )
             yield InvalidSetting((f"cluster.{name}",), message, missing="cluster.enabled")
 
 

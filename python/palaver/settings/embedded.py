@@ -107,9 +107,6 @@ class EmbeddedSettings:
         cluster = settings.cluster
         if not (settings.auth.keys or settings.auth.jwks):
             raise SettingsError(f"{where}: auth.keys is empty, so no client could join: add a key, or leave it out")
-        for name in ("nats", "invitation", "seeds"):
-            if getattr(cluster, name) and not cluster.enabled:
-                raise SettingsError(f"{where}: cluster.{name} has no effect while cluster.enabled is false")
         if cluster.enabled and not has_keys:
             if not cluster.secret:
                 raise SettingsError(

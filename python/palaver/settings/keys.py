@@ -39,6 +39,8 @@ _ENV_LINE: Final = re.compile(r"(export +)?([A-Z][A-Z0-9]+_\w+|SECRET|TOKEN|PASS
 """Start of a line from a .env file. Base64 has = only at its end."""
 _FIRST_FOLDER: Final = re.compile(r"/[^/]+/|(~|\.\.?|[\w.-]{3,})/(?=[\w./-]+$)")
 """First folder of an absolute or relative path. The rule for relative paths is narrower, so that random secrets pass."""
+_PLACEHOLDER: Final = re.compile(r"\$\{[^}]*\}|\$\([^)]*\)|\{\{.*\}\}|\$[A-Z_][A-Z0-9_]*|%[A-Z_][A-Z0-9_]*%")
+"""Pattern of a variable reference that a shell, Compose, Kubernetes, Helm or Windows has failed to substitute."""
 _DER_SEQUENCE: Final = b"\x30"
 
 
@@ -117,6 +119,11 @@ def why_no_secret(text: str) -> str:
     folder = _FIRST_FOLDER.match(text := normalize_secret(text))
     if (folder and os.path.isdir(os.path.expanduser(folder[0]))) or (re.search("[/.]", text) and os.path.isfile(text)):
         return "is a path, which anybody could guess: to read the secret from that file, write file:PATH"
+    if _PLACEHOLDER.fullmatch(text):
+        return (
+            "contains the name of a variable instead of its value, so the secret can be guessed "
+            "(settings files do not replace variables; set the secret in the environment)"
+        )
     if _ENV_LINE.match(text) or ("\n" in text and re.search(r"(?m)^#", text) and not is_pem(text)):
         return "must be only the secret, so remove the comment or the NAME= from it"
     return ""

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import ipaddress
 import os
-import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import Final
 from urllib.parse import urlsplit
@@ -29,10 +28,6 @@ NO_STUN_SERVER: Final = (
     "allow turn.port over UDP, or name a server in media.ice_servers"
 )
 """Only remark that is no mistake at every node, because all clients may be in one network."""
-
-_PLACEHOLDER: Final = re.compile(r"\$\{[^}]*\}|\$\([^)]*\)|\{\{.*\}\}|\$[A-Z_][A-Z0-9_]*|%[A-Z_][A-Z0-9_]*%")
-"""Pattern of a variable reference that a shell, Compose, Kubernetes, Helm or Windows has failed to substitute."""
-
 
 MIN_DISTINCT_CHARACTERS: Final = 8
 """Number of distinct characters below which a secret counts as guessable. One random hex secret in 10 million has fewer."""
@@ -58,8 +53,6 @@ def remarks(settings: Settings, environ: Mapping[str, str] = os.environ) -> Iter
     yield from _cluster_remarks(settings.cluster)
     if settings.cluster.expected_machines == 2 and settings.rooms.partition == "refuse":
         yield TWO_MACHINES_REFUSE
-    yield from _webhook_remarks("webhooks.urls", settings.webhooks.urls)
-    yield from _webhook_remarks("auth.ask", [settings.auth.ask] if settings.auth.ask else ())
     yield from proxy_warnings(environ)
     yield from _ice_remarks(settings.media)
     yield from _turn_remarks(settings)
@@ -72,12 +65,7 @@ def remarks(settings: Settings, environ: Mapping[str, str] = os.environ) -> Iter
     if settings.media.stun_server and not settings.media.embedded:
         yield "media.stun_server has no effect without media.embedded; STUN servers for clients belong in media.ice_servers"
     for path, secret in all_secrets(settings):
-        if _PLACEHOLDER.fullmatch(normalize_secret(secret)):
-            yield (
-                f"{path} contains the name of a variable instead of its value, so the secret can be guessed "
-                "(settings files do not replace variables; set the secret in the environment)"
-            )
-        elif len(secret) >= MIN_SECRET_BYTES and len(set(secret)) < MIN_DISTINCT_CHARACTERS:
+        if len(secret) >= MIN_SECRET_BYTES and len(set(secret)) < MIN_DISTINCT_CHARACTERS:
             yield (
                 f"{path} only has {len(set(secret))} different characters, so the secret can be guessed: create a "
                 "new one with `openssl rand -base64 32`"
@@ -119,10 +107,8 @@ def _cluster_remarks(cluster: ClusterSettings) -> Iterator[str]:
             "directory then gets a key of its own"
         )
     if not cluster.enabled:
-        for name in ("nats", "invitation", "seeds"):
-            if getattr(cluster, name):
-                yield f"cluster.{name} has no effect while cluster.enabled is false"
-    elif not cluster.nats and is_loopback(cluster.host):
+        return
+    if not cluster.nats and is_loopback(cluster.host):
         for seed in filter(_is_remote, cluster.seeds):
             yield (
                 f"cluster.host is {cluster.host}, from which {seed} is unreachable: set cluster.host to an address "
@@ -144,18 +130,6 @@ def explain_loopback_advertised(cluster: ClusterSettings, seed: str) -> str:
         f"cluster.advertise is {cluster.advertise}, a loopback address at which {seed} cannot reach this node: set "
         "cluster.advertise to the address of this machine in the network of the other nodes"
     )
-
-
-def _webhook_remarks(path: str, urls: Sequence[str]) -> Iterator[str]:
-    """Yield warnings about webhook URLs. The URLs are not printed, because they can contain secrets."""
-    for number, text in enumerate(urls, 1):
-        try:
-            urlsplit(text).port  # noqa: B018 - validates the port
-        except ValueError:
-            yield (
-                f"{path}: entry {number} is not a valid URL, so it receives nothing: check its host and port, and "
-                "percent-encode its password"
-            )
 
 
 def _ice_remarks(media: MediaSettings) -> Iterator[str]:

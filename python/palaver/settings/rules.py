@@ -53,6 +53,7 @@ def broken_rules(settings: Settings, *, dev: bool = False, files: bool = True) -
     """Yield all validation errors of the settings. `dev` allows weak secrets; `files=False` skips checks that read files."""
     yield from _broken_order_rules(settings)
     yield from _broken_text_rules(settings)
+    yield from _broken_receiver_rules(settings)
     yield from _broken_ice_rules(settings.media)
     yield from _broken_turn_rules(settings)
     yield from _broken_media_engine_rules(settings.media)
@@ -205,6 +206,19 @@ def _broken_text_rules(settings: Settings) -> Iterator[InvalidSetting]:  # noqa:
         if len(url) > MAX_ALTERNATIVES_BYTES:
             message = f"gateway.alternatives must hold URLs of at most {MAX_ALTERNATIVES_BYTES} characters, not {url!r}"
             yield InvalidSetting((f"gateway.alternatives.{index}", "gateway.alternatives"), message)
+
+
+def _broken_receiver_rules(settings: Settings) -> Iterator[InvalidSetting]:
+    """Yield the URLs of the application that no request could reach. They are not printed, because they can contain secrets."""
+    receivers = [(f"webhooks.urls.{index}", "webhooks.urls", f": entry {index + 1}", url)
+                 for index, url in enumerate(settings.webhooks.urls)]  # fmt: skip
+    for item, path, entry, url in (*receivers, ("auth.ask", "auth.ask", "", settings.auth.ask)):
+        try:
+            urlsplit(url).port  # noqa: B018 - validates the port
+        except ValueError:
+            if _HTTP_URL.fullmatch(url):  # otherwise reported already
+                message = f"{path}{entry} is not a valid URL: check its host and port, and percent-encode its password"
+                yield InvalidSetting((item, path), message)
 
 
 def _is_resolvable(host: str) -> bool:

@@ -12,7 +12,8 @@ from palaver.settings import Override, read
 
 
 def is_refused(name: str, value: str) -> bool:
-    _, problems = read(overrides=[Override("--set", f"cluster.{name}", value)])
+    enabled = {"PALAVER_CLUSTER__ENABLED": "true"} if name == "seeds" else {}
+    _, problems = read(environ=enabled, overrides=[Override("--set", f"cluster.{name}", value)])
     return bool(problems)
 
 

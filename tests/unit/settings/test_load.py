@@ -193,7 +193,8 @@ def test_environment_variable_is_parsed_as_the_type_of_its_setting(
     variable: str, text: str, path: str, value: object
 ) -> None:
     group, name = path.split(".")
-    assert getattr(getattr(load(environ={variable: text}), group), name) == value
+    enabled = {"PALAVER_CLUSTER__ENABLED": "true"} if group == "cluster" else {}
+    assert getattr(getattr(load(environ={variable: text, **enabled}), group), name) == value
 
 
 @pytest.mark.slow
@@ -230,11 +231,11 @@ def test_list_setting_in_an_environment_variable_is_parsed_in_every_notation(tex
     ["${%s}", "$%s", "$(%s)", "{{ .Values.%s }}", "%%%s%%"],
     ids=["compose", "sh", "k8s", "helm", "cmd"],
 )
-def test_unexpanded_variable_in_a_secret_setting_gets_a_warning(name: str) -> None:
+def test_unexpanded_variable_in_a_secret_setting_is_refused(name: str) -> None:
     secret = name % "THE_SECRET_THAT_SIGNS_ALL_OF_OUR_TOKENS"
-    (remark,) = remarks(load(environ={"PALAVER_AUTH__KEYS__prod": secret}))
-    assert remark.startswith("auth.keys.prod contains the name of a variable")
-    assert secret not in remark
+    with pytest.raises(SettingsError, match=r"auth\.keys\.prod contains the name of a variable") as error:
+        load(environ={"PALAVER_AUTH__KEYS__prod": secret})
+    assert secret not in str(error.value)
 
 
 @pytest.mark.parametrize(
@@ -246,7 +247,7 @@ def test_trailing_newline_of_a_secret_setting_is_stripped_from_every_source(
     secret = "nats://hush@127.0.0.1:4222" if setting.name == "nats" else SECRET.replace(" ", "-")
     (tmp_path / setting.path).write_text(f"{secret}\n")
     user = {"PALAVER_MEDIA__TURN_USERNAME": "tenant"} if setting.name == "turn_password" else {}
-    if setting.path == "cluster.secret":
+    if setting.group == "cluster":
         user = {"PALAVER_CLUSTER__ENABLED": "true"}
     if setting.name.startswith("s3_"):
         store = {"FOLDER": str(tmp_path), "S3_BUCKET": "calls", "S3_ACCESS_KEY": "key", "S3_SECRET": SECRET}

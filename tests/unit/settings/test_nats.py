@@ -41,7 +41,7 @@ def test_nats_urls_are_split_into_address_and_credentials() -> None:
     ],
 )
 def test_invalid_nats_url_is_refused_without_showing_its_password(text: str) -> None:
-    (found,) = problems(nats=text.replace("://", "://ann:secret@"))
+    (found,) = problems(enabled="true", nats=text.replace("://", "://ann:secret@"))
     assert found.startswith("cluster.nats must be nats://host:port or tls://host:port")
     assert "secret" not in found
 
@@ -50,7 +50,7 @@ def test_invalid_nats_url_is_refused_without_showing_its_password(text: str) -> 
     ("values", "message"),
     [
         ({"nats": "nats://localhost", "seeds": "a:1"}, "cluster.seeds are for gossip"),
-        ({"nats": "nats://ann:secret@far", "enabled": "true"}, "cluster.nats (nats://far:4222) is not on loopback"),
+        ({"nats": "nats://ann:secret@far"}, "cluster.nats (nats://far:4222) is not on loopback"),
         ({"nats_ca": "ca.pem"}, "cluster.nats_ca requires cluster.nats"),
         (
             {"nats": "nats://localhost", "nats_ca": "none.pem"},
@@ -60,7 +60,7 @@ def test_invalid_nats_url_is_refused_without_showing_its_password(text: str) -> 
     ],
 )
 def test_invalid_nats_setting_is_reported(values: dict[str, str], message: str) -> None:
-    (found,) = problems(**values)
+    (found,) = problems(**values, enabled="true")
     assert message in found
 
 

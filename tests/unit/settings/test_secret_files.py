@@ -28,6 +28,7 @@ SECRETS = {
 RECORDING = {"recording.folder": "calls", "recording.s3_bucket": "calls", "auth.keys.prod": SECRET}
 REQUIRED = {
     "cluster.secret": {"cluster.enabled": "true"},
+    "cluster.nats": {"cluster.enabled": "true"},
     "media.turn_password": {"media.turn_username": "node"},
     "recording.s3_access_key": RECORDING | {"recording.s3_secret": "secret"},
     "recording.s3_secret": RECORDING | {"recording.s3_access_key": "key"},
@@ -69,7 +70,9 @@ def test_secret_is_read_from_the_file_that_toml_a_variable_or_a_flag_names(path:
 def test_file_variable_also_serves_the_table_of_keys_and_the_invitation(tmp_path: Path) -> None:
     (table := tmp_path / "keys.json").write_text(json.dumps({"old_FILE": SECRET}, indent=2))
     environ = {"PALAVER_AUTH__KEYS_FILE": str(table), "PALAVER_AUTH__KEYS__new_file": SECRET}
-    settings = load(environ=environ | {"PALAVER_CLUSTER__INVITATION_FILE": "/run/used"})
+    settings = load(
+        environ=environ | {"PALAVER_CLUSTER__ENABLED": "true", "PALAVER_CLUSTER__INVITATION_FILE": "/run/used"}
+    )
     assert settings.auth.keys == {"old_FILE": SECRET, "new_file": SECRET}
     assert settings.cluster.invitation == "file:/run/used"
 

@@ -83,4 +83,5 @@ def test_wrapped_invitation_is_accepted_from_every_source(separator: str, tmp_pa
     file, variable = tmp_path / "cluster.invitation", "PALAVER_CLUSTER__INVITATION"
     file.write_text(text := separator.join(textwrap.wrap(invitation.token(), 72)))
     for environ in ({variable: text}, {f"{variable}_FILE": str(file)}, {"CREDENTIALS_DIRECTORY": str(tmp_path)}):
-        assert NodeCredentialManager(load(environ=environ).cluster, None).keys.public_key == invitation.public_key
+        cluster = load(environ=environ | {"PALAVER_CLUSTER__ENABLED": "true"}).cluster
+        assert NodeCredentialManager(cluster, None).keys.public_key == invitation.public_key

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from palaver.doctor.cluster import check_loopback_advertised
+from palaver.errors import SettingsError
 from palaver.settings import load, remarks
 
 KEY = {"PALAVER_AUTH__KEYS__prod": "a secret for tests, of more than 32 bytes"}
@@ -13,9 +14,9 @@ KEY = {"PALAVER_AUTH__KEYS__prod": "a secret for tests, of more than 32 bytes"}
 @pytest.mark.parametrize(
     ("name", "value"), [("nats", "nats://localhost"), ("invitation", "file:b.token"), ("seeds", "127.0.0.1")]
 )
-def test_cluster_setting_without_an_enabled_cluster_gets_a_warning(name: str, value: str) -> None:
-    settings = load(environ={**KEY, f"PALAVER_CLUSTER__{name.upper()}": value})
-    assert list(remarks(settings)) == [f"cluster.{name} has no effect while cluster.enabled is false"]
+def test_cluster_setting_without_an_enabled_cluster_is_refused(name: str, value: str) -> None:
+    with pytest.raises(SettingsError, match=f"cluster.{name} has no effect while cluster.enabled is false"):
+        load(environ={**KEY, f"PALAVER_CLUSTER__{name.upper()}": value})
 
 
 @pytest.mark.parametrize(
@@ -29,9 +30,10 @@ def test_cluster_seeds_unreachable_from_loopback_get_a_warning(seeds: str, out_o
 
 
 @pytest.mark.parametrize("url", ["http://[::1/sesame", "http://app.example:sesame/", "http://a:99999"])
-def test_invalid_webhook_url_gets_a_warning(url: str) -> None:
-    settings = load(environ={**KEY, "PALAVER_WEBHOOKS__URLS": url, "PALAVER_WEBHOOKS__KEY": "prod"})
-    assert [each.partition(", so")[0] for each in remarks(settings)] == ["webhooks.urls: entry 1 is not a valid URL"]
+def test_invalid_webhook_url_is_refused(url: str) -> None:
+    with pytest.raises(SettingsError, match=r"webhooks\.urls: entry 1 is not a valid URL") as error:
+        load(environ={**KEY, "PALAVER_WEBHOOKS__URLS": url, "PALAVER_WEBHOOKS__KEY": "prod"})
+    assert "sesame" not in str(error.value)
 
 
 def test_loopback_cluster_address_advertised_to_another_machine_gets_a_warning() -> None:
