@@ -15,7 +15,7 @@ from palaver.admin.schemas import ErrorReply
 from palaver.protocol import events
 from palaver.protocol.errors import ProtocolError, optional_data
 from palaver.protocol.methods.session import EMPTY, Empty
-from palaver.protocol.types import CallKind, Name, Params, Result, Token, WideName
+from palaver.protocol.types import CallKind, Name, Params, Result, Source, Token, WideName
 from palaver.rooms.participant import Participant
 from palaver.rooms.rights import Claims
 from palaver.rooms.room import Room
@@ -41,6 +41,9 @@ class ArrivalBody(Params):
 
     claims: Claims
     call: CallKind
+    muted: list[Source] = []
+    """Track sources that a moderator has muted for this participant alone. A mute of everybody belongs to its room."""
+    moved_by: str = ""
 
 
 class SubscriptionsBody(Params, forbid_unknown_fields=True):
@@ -70,8 +73,10 @@ class ParticipantsApi:
     async def move(self, call: OperationCall) -> MoveResult:
         body: MoveBody = call.body
         room, target = self._find(call)
-        token, claims = self._moves.authorize(room, target, body.room, body.token, moderator_of(call.caller, room))
-        arrival = msgspec.json.encode(ArrivalBody(claims, room.call))
+        actor = moderator_of(call.caller, room)
+        token, claims = self._moves.authorize(room, target, body.room, body.token, actor)
+        muted = sorted(room.mutes.single.get(target.identity, ()))
+        arrival = msgspec.json.encode(ArrivalBody(claims, room.call, muted, actor.identity))
         response = await self._administer(AdminRequest("expectParticipant", {"room": body.room}, {}, arrival))
         if response.status >= 400:
             error = msgspec.json.decode(response.body, type=ErrorReply).error
@@ -84,7 +89,9 @@ class ParticipantsApi:
         return result
 
     def _expect(self, call: OperationCall) -> MoveResult:
-        room = self._moves.expect(call.new_room, call.body.claims, call.body.call)
+        body: ArrivalBody = call.body
+        room = self._moves.expect(call.new_room, body.claims, body.call)
+        self._moves.carry_mutes(room, body.claims.identity, body.muted, body.moved_by)
         return MoveResult(room.id, room.log.epoch)
 
     def update_subscriptions(self, call: OperationCall) -> Empty:

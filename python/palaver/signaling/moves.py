@@ -6,7 +6,7 @@ A move is a new join: the client gets the event `youMoved` with a token for the 
 from __future__ import annotations
 
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import Final
@@ -18,12 +18,13 @@ from palaver.protocol import events
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.room_admin import KickUser
-from palaver.protocol.types import LIVEKIT_KIND, MAX_TOKEN_BYTES, CallKind
+from palaver.protocol.types import LIVEKIT_KIND, MAX_TOKEN_BYTES, CallKind, Source
 from palaver.records.session_ends import SessionEnds
 from palaver.rooms.participant import Participant
 from palaver.rooms.reserved import check_not_reserved
 from palaver.rooms.rights import OWN_NAME, RANK, Claims, is_moderator
 from palaver.rooms.room import Room
+from palaver.rooms.rules.kinds import mute_values
 from palaver.rooms.session import SignalingSession
 from palaver.settings import LiveSettings
 from palaver.signaling.administration import MOVED, OPERATOR, ModerationService, Principal
@@ -42,7 +43,8 @@ CANNOT_SIGN: Final = (
 class ParticipantMoves:
     """Rules for moving a participant. The two rooms may have different owners, so a move has three steps.
 
-    The owner of the participant's room calls `authorize`, the owner of the destination `expect`, and the first node `begin`.
+    The owner of the participant's room calls `authorize`, the owner of the destination `expect` and `carry_mutes`, and the
+    first node `begin`.
     """
 
     administration: ModerationService
@@ -120,6 +122,12 @@ class ParticipantMoves:
         self.check_bans(claims, destination)
         self.check_entry(claims, destination)
         return room or sessions.open_room(destination, self.streams.kind_of_call(call), None, WAIT_SECONDS)
+
+    @staticmethod
+    def carry_mutes(destination: Room, identity: str, sources: Sequence[Source], author: str) -> None:
+        """Mute a participant at the destination of a move, before it joins there. `author` is the identity that moves it."""
+        if sources:
+            destination.decide(mute_values(destination.mutes, identity, sources, is_muted=True), author, OPERATOR.peer)
 
     def begin(self, room: Room, target: Participant, event: events.YouMoved) -> None:
         """Tell a participant to move, and remove the participant if it is still in the room after FOLLOW_SECONDS."""

@@ -68,6 +68,23 @@ async def test_client_moved_to_another_room_keeps_its_name_and_restrictions_but_
         await wait_until(lambda: node.node.plane.sessions.rooms["hall"].departed.reasons == {peer: "left"})
 
 
+async def test_muted_participant_stays_muted_in_the_room_to_which_it_is_moved(node: RunningNode) -> None:
+    async with (
+        joined_client(node, "olga", "hall", role="owner") as olga,
+        joined_client(node, "otto", "shed", role="owner") as otto,
+        connect(node.url, lambda: node.token("ada", "hall"), reconnect=False) as ada,
+    ):
+        await ada.join("hall")
+        await olga.call("mute", target={"peer": ada.room.you.id, "source": "microphone"})
+        await olga.call("mute", target={"allExcept": [], "source": "camera"})
+        await administer(node, "move", "hall", ada.room.you.id, "shed")
+        await wait_until(lambda: ada.room.id == "shed")
+        mutes = node.node.plane.sessions.rooms["shed"].mutes
+        assert mutes.muted_sources("ada") == ["microphone"], "a mute of everybody belongs to its room"
+        await otto.call("unmute", target={"peer": ada.room.you.id})
+        assert not mutes.muted_sources("ada")
+
+
 async def test_invited_guest_moved_to_another_room_gets_a_token_for_that_room(node: RunningNode) -> None:
     async with connect(node.url, (await administer(node, "invite", "hall"))["code"]) as guest:
         identity = (await guest.join("hall", name="Gil")).you.identity
