@@ -165,7 +165,7 @@ export interface ChangeRoomSettings {
   call?: "node" | "p2p" | null | undefined;
   /** Opening time in seconds since the Unix epoch. Earlier joins are refused (`room_not_open`). */
   opensAt?: number | null | undefined;
-  /** Closing time in seconds since the Unix epoch. The room then stays closed for a day (`room_over`). */
+  /** Closing time in seconds since the Unix epoch. The room then stays closed (`room_over`). */
   endsAt?: number | null | undefined;
   /** Time that the empty room stays open, in seconds. Default: `rooms.empty_seconds`. */
   emptyS?: number | null | undefined;
@@ -1150,7 +1150,7 @@ export interface PrepareRoom {
   call?: "node" | "p2p" | null | undefined;
   /** Opening time in seconds since the Unix epoch. Earlier joins are refused (`room_not_open`). */
   opensAt?: number | null | undefined;
-  /** Closing time in seconds since the Unix epoch. The room then stays closed for a day (`room_over`). */
+  /** Closing time in seconds since the Unix epoch. The room then stays closed (`room_over`). */
   endsAt?: number | null | undefined;
   /** Time that the empty room stays open, in seconds. Default: `rooms.empty_seconds`. */
   emptyS?: number | null | undefined;

@@ -41,10 +41,13 @@ class RecordKind(NamedTuple):
     remedy: str = "raise limits.prepared at all nodes"
     is_prepared: bool = False
     """Whether the active records count towards `limits.prepared`."""
+    is_kept_to_limit: bool = False
+    """Whether ended records outlast their lifetime, so that only the limit removes them."""
 
 
 KINDS: Final = {
-    "room": RecordKind(DAY, "an expired or deleted room may open again", is_prepared=True),
+    # Without its record, an expired room would open without its lock to every link and token that is still valid.
+    "room": RecordKind(DAY, "an expired or deleted room may open again", is_prepared=True, is_kept_to_limit=True),
     "invitation": RecordKind(DAY, "guests may be unable to rejoin, or a revocation may be undone", is_prepared=True),
     "ingress": RecordKind(DAY, "a node that was offline may restore a deleted ingress", is_prepared=True),
     LOCK_KIND: RecordKind(DAY, "a node that was offline may restore the rules of an earlier meeting"),

@@ -356,6 +356,16 @@ class ReplicatedEntryStore(ReplicatedStore[VersionedEntry]):
         self._notice_correction()
         return self._load(kind, hash((kind, id))) if kind in self._indexes else None
 
+    def get_reliably(self, kind: str, id: str) -> VersionedEntry | None:
+        """Like `get`, but raise ProtocolError unavailable for an unreadable entry, whose absence would admit somebody."""
+        if (entry := self.get(kind, id)) is not None or not self.version_of(kind, id):
+            return entry
+        self.catch_up()  # another worker may have replaced the row
+        summary = self._summary(kind, hash((kind, id)))
+        if (entry := self.get(kind, id)) is None and summary is not None and summary.purge_at > self._wall():
+            raise ProtocolError("unavailable", f"this node cannot read a record of the kind {kind!r} from its disk")
+        return entry
+
     def version_of(self, kind: str, id: str) -> float:
         """Return the version of an entry with the precision of a float, or 0, without reading the disk."""
         self._notice_correction()
@@ -638,4 +648,5 @@ def _lifespan(summary: EntrySummary, kind: str) -> float:
 
 
 def _purge_time(entry: VersionedEntry) -> float:
-    return entry.reach + kind_named(entry.kind).lifetime
+    kind = kind_named(entry.kind)
+    return math.inf if kind.is_kept_to_limit else entry.reach + kind.lifetime

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 from typing import Final
 
 import msgspec
@@ -53,13 +54,20 @@ class SessionEnds:
         self._write(room.id, [SessionEnd(CloseCode.ROOM_CLOSED, text, epoch=room.log.epoch)])
 
     def find(self, room: str, identity: str, ticket: str, epoch: int | None = None) -> SessionEnd | None:
-        """Return what has ended the session of a ticket, or else its room of this `epoch`. None if nothing is recorded."""
-        ends = [end for end in self._read(f"{room}\n{identity}") if ticket in end.tickets]
-        ends += [end for end in self._read(room) if epoch is not None and epoch <= end.epoch]
+        """Return what has ended the session of a ticket, or else its room of this `epoch`. None if nothing is recorded.
+
+        Raise ProtocolError unavailable if a record is unreadable.
+        """
+        get = partial(self.store.get_reliably, SESSION_ENDS_KIND)
+        ends = [end for end in self._decode(get(f"{room}\n{identity}")) if ticket in end.tickets]
+        if not ends and epoch is not None:
+            ends = [end for end in self._decode(get(room)) if epoch <= end.epoch]
         return ends[0] if ends else None
 
     def _read(self, id: str) -> list[SessionEnd]:
-        entry = self.store.get(SESSION_ENDS_KIND, id)
+        return self._decode(self.store.get(SESSION_ENDS_KIND, id))
+
+    def _decode(self, entry: VersionedEntry | None) -> list[SessionEnd]:
         if entry is None or entry.end + KINDS[SESSION_ENDS_KIND].lifetime <= self.wall():
             return []
         return msgspec.msgpack.decode(entry.body, type=list[SessionEnd])

@@ -940,9 +940,9 @@ class PrepareOptions(TypedDict):
     opensAt: NotRequired[float | datetime | None]
     """Opening time in seconds since the Unix epoch. Earlier joins are refused (`room_not_open`)."""
     ends_at: NotRequired[float | datetime | None]
-    """Closing time in seconds since the Unix epoch. The room then stays closed for a day (`room_over`)."""
+    """Closing time in seconds since the Unix epoch. The room then stays closed (`room_over`)."""
     endsAt: NotRequired[float | datetime | None]
-    """Closing time in seconds since the Unix epoch. The room then stays closed for a day (`room_over`)."""
+    """Closing time in seconds since the Unix epoch. The room then stays closed (`room_over`)."""
     empty_s: NotRequired[float | timedelta | None]
     """Time that the empty room stays open, in seconds. Default: `rooms.empty_seconds`."""
     emptyS: NotRequired[float | timedelta | None]
@@ -1047,9 +1047,9 @@ class UpdateOptions(TypedDict):
     opensAt: NotRequired[float | datetime | None]
     """Opening time in seconds since the Unix epoch. Earlier joins are refused (`room_not_open`)."""
     ends_at: NotRequired[float | datetime | None]
-    """Closing time in seconds since the Unix epoch. The room then stays closed for a day (`room_over`)."""
+    """Closing time in seconds since the Unix epoch. The room then stays closed (`room_over`)."""
     endsAt: NotRequired[float | datetime | None]
-    """Closing time in seconds since the Unix epoch. The room then stays closed for a day (`room_over`)."""
+    """Closing time in seconds since the Unix epoch. The room then stays closed (`room_over`)."""
     empty_s: NotRequired[float | timedelta | None]
     """Time that the empty room stays open, in seconds. Default: `rooms.empty_seconds`."""
     emptyS: NotRequired[float | timedelta | None]

@@ -192,10 +192,10 @@ class PreparedRooms:
             raise ProtocolError("not_found", "requested room does not exist, and rooms.auto_create is off")
 
     def check_opening_hours(self, id: str) -> None:
-        """Raise ProtocolError room_not_open or room_over outside of the opening hours of a prepared room."""
+        """Raise ProtocolError room_not_open or room_over outside of a prepared room's opening hours, or unavailable."""
         if id not in self.sessions.rooms:  # the changes of an open room are made by its owner
             self.store.catch_up()
-        entry = self.store.get(ENTRY_KIND, id)
+        entry = self.store.get_reliably(ENTRY_KIND, id)
         if entry is None or entry.gone or id.startswith(REGISTRY):
             return
         now, plan = self.wall(), _decode_plan(entry)

@@ -84,14 +84,14 @@ def test_replicated_store_keeps_an_expired_entry_for_a_day_after_its_latest_expi
     ledger: Ledger, clock: Clock
 ) -> None:
     register = register_of(ledger, clock)
-    register.put("room", "a", b"", until=clock.now + 3600)
-    register.put("room", "a", b"", until=clock.now)
+    register.put("invitation", "a", b"", until=clock.now + 3600)
+    register.put("invitation", "a", b"", until=clock.now)
     clock.now += DAY + 3599
     register.sweep()
-    assert register.get("room", "a") is not None
+    assert register.get("invitation", "a") is not None
     clock.now += SWEEP_SECONDS
     register.sweep()
-    assert register.get("room", "a") is None
+    assert register.get("invitation", "a") is None
     clock.now += DAY + SWEEP_SECONDS  # the row stays for as long as it mattered after its last write
     register.sweep()
     clock.now += 3600
@@ -102,7 +102,7 @@ def test_replicated_store_keeps_an_expired_entry_for_a_day_after_its_latest_expi
 def test_replicated_store_keeps_only_the_latest_rows_of_outlived_entries(ledger: Ledger, clock: Clock) -> None:
     register = DirectEntryStore(ledger.entries, LiveSettings(node_settings(limits={"prepared": 2})), clock)
     for number in range(9):
-        register.put("room", str(number), b"", until=clock.now + 60)
+        register.put("invitation", str(number), b"", until=clock.now + 60)
         clock.now += 2 * DAY
     register.sweep()
     assert {entry.id for _, entry in ledger.entries.load()} == {"7", "8"}

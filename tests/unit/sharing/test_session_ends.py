@@ -143,3 +143,14 @@ def test_records_are_bounded_and_one_identity_displaces_no_others() -> None:
     for number in range(MAX_EXCESS_ENTRIES + 10):
         stage.plane.sessions.close_room(stage.plane.sessions.open_room(str(number), "p2p", None, 1), "")
     assert len(list(stage.plane.register.records())) < 20
+
+
+def test_kicked_client_cannot_return_while_its_record_is_unreadable(monkeypatch: pytest.MonkeyPatch) -> None:
+    stage = Stage()
+    mona, ada = stage.enter("mona", role="moderator"), stage.enter("ada")
+    mona.call("kickUser", peer=ada.peer)
+    stage.advance(1)
+    stage.plane.register.catch_up()
+    monkeypatch.setattr(stage.ledger.entries, "read", lambda row: None)
+    with pytest.raises(Refusal, match="unavailable"):
+        stage.connect().join(token=stage.token("ada"), previous={"ticket": ada.ticket, "lastSeq": 0})

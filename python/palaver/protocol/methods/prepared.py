@@ -18,9 +18,7 @@ OpensAt = Annotated[
 ]
 EndsAt = Annotated[
     Time | None,
-    Meta(
-        description="Closing time in seconds since the Unix epoch. The room then stays closed for a day (`room_over`)."
-    ),
+    Meta(description="Closing time in seconds since the Unix epoch. The room then stays closed (`room_over`)."),
 ]
 EmptyS = Annotated[
     Annotated[float, Meta(ge=0, le=30 * 86_400)] | None,
