@@ -265,6 +265,7 @@ class SignalingSession(RoomEventListener):
         "seq_done",
         "seq_seen",
         "session_id",
+        "skipped_on_join",
         "state",
         "suspended_shown",
         "ticket",
@@ -314,6 +315,8 @@ class SignalingSession(RoomEventListener):
         """Time when the socket was lost, for a suspended session."""
         self.moves_by = 0
         """Time by which a participant who was moved to another room must have left, in seconds since the Unix epoch; or 0."""
+        self.skipped_on_join = False
+        """Whether the client has joined at a node without an App's `on_join`, and must join again at a node that has one."""
         self.suspended_shown = False
         self.renews_at: float | None = None
         """Time for renewing the token, at half of its lifetime; None if no renewal is pending."""

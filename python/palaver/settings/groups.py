@@ -363,8 +363,8 @@ class RoomSettings(Struct, frozen=True, forbid_unknown_fields=True):
     ] = "serve"
     call: Annotated[
         Literal["node", "p2p"],
-        "Default kind of call: through the media node (SFU), or peer to peer for small groups. Without a recent media node, new "
-        "calls are p2p.",
+        "Default kind of call: through the media node (SFU), or peer to peer for small groups. Without a recent media node, the "
+        "default is p2p.",
     ] = "node"
     agents: Annotated[
         Annotated[tuple[AgentName, ...], Meta(max_length=32)], "Names of the agents that join every room."

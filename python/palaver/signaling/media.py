@@ -134,6 +134,11 @@ class StreamRouter:
     def _awaits_media(self) -> bool:
         return self.expects_media or self.sessions.now() < self._expected_until
 
+    @property
+    def has_media(self) -> bool:
+        """Whether a media node is connected or expected."""
+        return bool(self.nodes) or self._awaits_media
+
     def on_last_node_lost(self, node: str = "") -> None:
         """Expect a restart, and record the loss in the rooms of the node with this id, whose clients are notified later.
 
@@ -145,7 +150,7 @@ class StreamRouter:
                 room.media.lost_node = node
 
     def on_first_node_added(self) -> None:
-        """Choose the kind of call again for the empty rooms that were opened in advance, when only "p2p" was possible."""
+        """Choose the kind of call again for the empty rooms that were opened in advance, when "p2p" was the default."""
         for room in self.sessions.rooms.values():
             plan = room.plan
             if room.call == "p2p" and not room.participants and plan is not None and plan.wait_seconds is not None:
@@ -163,8 +168,8 @@ class StreamRouter:
         return servers if built_in is None else [*servers, built_in]
 
     def kind_of_call(self, requested: CallKind | None) -> CallKind:
-        """Return whether a new room uses the SFU ("node") or peer-to-peer media. Without a media node, only "p2p" is possible."""
-        return (requested or self.settings.rooms.call) if self.nodes or self._awaits_media else "p2p"
+        """Return whether a new room uses the SFU ("node") or peer-to-peer media. Without a media node, the default is "p2p"."""
+        return requested or (self.settings.rooms.call if self.has_media else "p2p")
 
     def supports_data_channels(self, room: Room) -> bool:
         """Return whether clients may offer data channels to the room's media nodes."""

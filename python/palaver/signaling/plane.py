@@ -208,6 +208,7 @@ class SignalingPlane:
         auth.check_entry = joins.check_entry
         self.administration.features = joins.features
         self.administration.send_token = auth.token_expiry.send_changed_token
+        self.has_on_join = join_policy is not None and join_policy.has_callback
         self.moves = ParticipantMoves(
             administration=self.administration,
             ends=self.ends,

@@ -301,6 +301,11 @@ class JoinPolicy(Protocol):
     def is_configured(self) -> bool:
         """Whether the settings name an application that must authorize joins."""
 
+    @property
+    def has_callback(self) -> bool:
+        """Whether the `on_join` of an App decides, which other nodes of the cluster may lack."""
+        return False
+
     async def ask(self, request: JoinAuthorizationRequest) -> JoinAuthorizationResponse:
         """Return the application's decision on a join, or the configured fallback. Raise ProtocolError unavailable."""
 

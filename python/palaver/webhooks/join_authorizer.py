@@ -71,6 +71,10 @@ class JoinAuthorizer:
         return self._callback is not None or bool(self._settings().ask)
 
     @property
+    def has_callback(self) -> bool:
+        return self._callback is not None
+
+    @property
     def application_name(self) -> str:
         """Name of the application for log messages, instead of its URL, which may contain a secret."""
         url = self._settings().ask

@@ -30,7 +30,7 @@ from palaver.sharing.roster import DEFAULT_REGION
 from palaver.sharing.router import DeferredRoomRouter, RoomRouter
 from palaver.sharing.voting.voter_store import RECORD_ROW, RowChanges, Voter, VoterRecord
 from palaver.signaling.plane import NodePressure, SignalingPlane
-from palaver.signaling.ports import Connection, MediaEventListener, MediaNode, Tracer
+from palaver.signaling.ports import Connection, JoinPolicy, MediaEventListener, MediaNode, Tracer
 
 
 def _id(name: str) -> str:
@@ -83,6 +83,7 @@ class Node:
             clock=lambda: clock.now,
             tracer=stage.tracer_at(name),
             observer=stage.observer_at(name),
+            join_policy=stage.join_policy_at(name),
             media=media_nodes,
             spawn=stage.spawn,
             new_future=lambda: VirtualFuture(clock.later),
@@ -378,6 +379,9 @@ class Cluster(Stage):
 
     def observer_at(self, name: str) -> Observer | None:
         """Return an observer for a node. Tests of webhooks override this method."""
+        return None
+
+    def join_policy_at(self, name: str) -> JoinPolicy | None:
         return None
 
     def engine_at(self, name: str, events: MediaEventListener) -> SimulatedMediaNode | None:

@@ -32,7 +32,7 @@ from harness.processes.settings import KEY_ID, LONG_LINK_TIMEOUT_SECONDS, SECRET
 from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.app import App, embed
 from palaver.app.embedded import CANCEL_SECONDS, create_node
-from palaver.client import TestTone
+from palaver.client import TestTone, connect
 from palaver.errors import SettingsError, StartError
 from palaver.node.cluster_rooms import APP_FILE
 from palaver.server import AdminError, read_token
@@ -431,6 +431,21 @@ async def test_node_without_the_app_admits_nobody_until_an_operator_removes_the_
         assert await join_error(bare, "room") == "unavailable"
     async with embed(settings=media | {"cluster.app": "none"}) as bare, raw_joined(bare, "ada"):
         assert not (tmp_path / APP_FILE).exists()
+
+
+async def test_client_from_before_the_apps_arrival_joins_again_by_itself_through_on_join():
+    school, asked = App("school"), []
+
+    @school.on_join
+    async def admit(node, join):
+        asked.append(join["identity"])
+        return {"admit": True, "name": "Ada L."}
+
+    async with embed(App(), member_settings("media")) as bare, connect(bare.url, bare.make_token("ada", "room")) as ada:
+        await ada.join("room")
+        async with embed(school, member_settings("web", bare)):
+            await wait_until(lambda: ada.room.you.name == "Ada L.")
+            assert asked == ["ada"]
 
 
 async def test_health_issue_names_different_callbacks_and_spares_a_dedicated_media_server():

@@ -4,11 +4,20 @@ from __future__ import annotations
 
 import pytest
 
-from harness.simulation.nodes import Cluster
+from harness.simulation.nodes import Cluster, MediaCluster
 from harness.simulation.plane import Refusal
+from palaver.protocol.joins import JoinAuthorizationRequest, JoinAuthorizationResponse
+from palaver.signaling.ports import JoinPolicy
 
 SCHOOL = ("school", "1", "")
 ROOMS = [f"room-{number}" for number in range(12)]
+
+
+class OnlyAda(JoinPolicy):
+    is_configured = has_callback = True
+
+    async def ask(self, request: JoinAuthorizationRequest) -> JoinAuthorizationResponse:
+        return JoinAuthorizationResponse(admit=request.identity == "ada")
 
 
 def cluster_of(*names: str, apps: str = "", **rules: str) -> Cluster:
@@ -91,6 +100,29 @@ def test_node_that_came_first_hands_all_rooms_over_when_the_app_arrives(monkeypa
     start(cluster, "a")
     assert {cluster.owner(room) for room in ROOMS} == {"a"}
     assert all(len(cluster.nodes["a"].plane.sessions.rooms[room].participants) == 1 for room in ROOMS)
+
+
+def test_participants_from_before_the_apps_arrival_must_pass_its_on_join() -> None:
+    class SchoolCluster(MediaCluster):
+        apps = {"a": SCHOOL, "b": SCHOOL}
+
+        def join_policy_at(self, name: str) -> JoinPolicy | None:
+            return OnlyAda() if name in self.apps else None
+
+    cluster = SchoolCluster("m")
+    cluster.enter_at("m", "ada")
+    resume = {"ticket": cluster.enter_at("m", "mallory").ticket, "lastSeq": 0}
+    start(cluster, "a")
+    with pytest.raises(Refusal, match="no such session to resume: join again"):
+        cluster.connect_at("a").join(token=cluster.token("mallory"), resume=resume)
+    with pytest.raises(Refusal, match="the application has refused"):
+        cluster.enter_at("m", "mallory")
+    ada = cluster.enter_at("m", "ada")
+    start(cluster, "b")
+    cluster.kill(cluster.owner())
+    cluster.advance(2.0)
+    assert ada.closed is None
+    assert [*cluster.nodes[cluster.owner()].plane.sessions.rooms["room"].peer_of] == ["ada"]
 
 
 def test_rooms_wait_for_the_app_if_their_node_learns_of_it_while_no_node_runs_it() -> None:

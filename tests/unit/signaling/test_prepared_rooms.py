@@ -4,16 +4,19 @@ from __future__ import annotations
 
 from typing import Any
 
+import jwt
 import msgspec
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from harness.processes.settings import SECRET
 from harness.simulation.nodes import Cluster
-from harness.simulation.plane import Refusal, Stage
+from harness.simulation.plane import Refusal, Stage, make_plane
 from palaver.admin.schemas import PrepareRoomBody, RoomBody
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.errors import ProtocolError
+from palaver.records.record_kinds import DAY
 from palaver.signaling.administration import OPERATOR
 from palaver.signaling.plane import SignalingPlane
 
@@ -80,6 +83,48 @@ def test_prepared_room_admits_only_between_opens_at_and_ends_at_and_then_closes(
         stage.enter("carol")
     assert stage.plane.administration.prepared.close("room", "") == 0
     stage.enter("carol")
+
+
+def test_prepared_room_stays_closed_after_its_end_until_it_is_deleted(stage: Stage) -> None:
+    prepare(stage.plane, endsAt=stage.now + WALL + 60, lock={"mode": "knock"})
+    stage.advance(30 * DAY)
+    stage.plane.register.sweep()
+    for _ in ("running", "restarted"):
+        with pytest.raises(Refusal, match="room_over"):
+            stage.enter("mallory")
+        stage.plane = make_plane(stage)
+        stage.plane.register.sweep()
+    expired = stage.plane.register.records("room")
+    stage.plane.administration.prepared.close("room", "")
+    stage.advance(30 * DAY)
+    stage.plane.register.sweep()
+    stage.plane.register.apply_replicated(expired)  # from a node that has missed the deletion
+    stage.enter("alice")
+
+
+def test_unreadable_record_of_an_expired_room_admits_nobody(stage: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
+    prepare(stage.plane, endsAt=stage.now + WALL + 60)
+    stage.advance(120)
+    stage.plane.register.sweep()
+    monkeypatch.setattr(stage.ledger.entries, "read", lambda row: None)
+    with pytest.raises(Refusal, match="unavailable"):
+        stage.enter("mallory")
+    prepare(stage.plane)
+    stage.enter("alice")
+
+
+def test_call_that_is_requested_through_the_node_does_not_become_peer_to_peer_without_a_media_node(
+    stage: Stage,
+) -> None:
+    prepare(stage.plane, "prepared", call="node")
+    assert stage.connect().join("prepared", token=stage.token("alice", room="prepared"))["room"]["call"] == "node"
+    claims = jwt.decode(stage.token("bob"), options={"verify_signature": False}) | {"call": "node"}
+    assert stage.connect().join("signed", token=jwt.encode(claims, SECRET, "HS256"))["room"]["call"] == "node"
+    lost = {"ticket": "of-a-lost-room", "lastSeq": 0}
+    assert (
+        stage.connect().join("lost", token=stage.token("carol"), call="node", previous=lost)["room"]["call"] == "node"
+    )
+    assert stage.connect().join(token=stage.token("dave"))["room"]["call"] == "p2p"
 
 
 def test_changed_end_time_of_a_prepared_room_applies_while_the_room_is_open(stage: Stage) -> None:

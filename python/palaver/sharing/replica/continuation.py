@@ -5,9 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from functools import partial
 
+from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.errors import ProtocolError
 from palaver.rooms.participant import Participant
 from palaver.rooms.room import Room
+from palaver.rooms.session import SignalingSession
 from palaver.rooms.turns import Steps, in_steps
 from palaver.sharing.replica.merge import merge_decisions, merge_rooms
 from palaver.sharing.replica.snapshot import ParticipantRecord, Snapshot, restore_in_steps
@@ -54,6 +56,7 @@ def _resume_room(plane: SignalingPlane, room: Room) -> Steps:
             plane.sessions.start_grace_period(session, session.lost_at)
             plane.auth.token_expiry.take_over(session)
             plane.moves.schedule(session)
+            _require_on_join(plane, session)
 
     for node in [node for node in room.media.nodes() if node not in plane.streams.nodes]:
         plane.streams.evacuate(room, node, notify=False)
@@ -67,6 +70,20 @@ def _resume_room(plane: SignalingPlane, room: Room) -> Steps:
         plane.sessions.timers.call_at(plane.sessions.now(), partial(plane.administration.enforce_in, room.id))
 
 
+def _require_on_join(plane: SignalingPlane, session: SignalingSession) -> None:
+    """Let a session expire if it has entered without this node's `on_join`. Its client then joins again by itself."""
+
+    def expire() -> None:
+        if session.room is not None:
+            sink = session.sink
+            plane.sessions.end(session, "timeout")
+            if sink is not None:
+                sink.close(CloseCode.STATE_GAP, "the application has not authorized this session: join again")
+
+    if session.skipped_on_join and plane.has_on_join:  # deferred, because the room may close
+        plane.sessions.timers.call_at(plane.sessions.now(), expire, session.room_id)
+
+
 def merge_copy(plane: SignalingPlane, remote: Snapshot, clock_offset: float) -> None:
     """Merge state from the other side of a network partition into a room of this node, over several turns if it is large."""
     room = plane.sessions.rooms[remote.room.id]
@@ -75,6 +92,7 @@ def merge_copy(plane: SignalingPlane, remote: Snapshot, clock_offset: float) -> 
     def on_adopted(participant: Participant) -> None:
         plane.auth.token_expiry.take_over(participant.session)
         plane.moves.schedule(participant.session)
+        _require_on_join(plane, participant.session)
 
     def lose_media(participant: Participant) -> None:
         mark_transports_failed([participant])

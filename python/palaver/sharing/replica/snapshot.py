@@ -172,6 +172,7 @@ class SessionRecord(Record, frozen=True):
     decision: ClaimOverrides | None = None
     former_seq: int = -1
     moves_by: int = 0
+    skipped_on_join: bool = False
 
 
 class ParticipantRecord(Record, frozen=True):

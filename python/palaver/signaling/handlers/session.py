@@ -278,6 +278,9 @@ class SessionHandler:
         is_preapproved = earlier_session is not None or (
             bool(parts) and any(part.has_dispatched(claims) for part in parts)
         )
+        session.skipped_on_join = not (is_preapproved or (join_policy is not None and join_policy.has_callback))
+        if earlier_session is not None:
+            session.skipped_on_join = earlier_session.skipped_on_join
         if is_preapproved or (join_policy is not None and not join_policy.is_configured):
             join_policy = None
         waits_for_disk = bool(effective.invitation) and self.auth.invitations.delays_join(effective)
@@ -303,7 +306,11 @@ class SessionHandler:
         """
         hinders_feature = params.call == "p2p" and any(feature.needs_media for feature in self.features)
         needs_moderator = claims.invitation or hinders_feature
-        return None if needs_moderator and not is_moderator(self.sessions.role_at(params.room, claims)) else params.call
+        if needs_moderator and not is_moderator(self.sessions.role_at(params.room, claims)):
+            return None
+        if params.call == "node" and params.previous is None and not self.streams.has_media:
+            return None  # or one newcomer could leave the whole meeting without media
+        return params.call
 
     def _chosen_profile(
         self, params: Join, token: Claims, effective: Claims
