@@ -45,7 +45,9 @@ from palaver.features.agents.jobs import (
     is_caller,
     jobs_of,
     list_conversation,
+    list_live_workers,
     list_missed_messages,
+    release_job,
     update_job,
 )
 from palaver.links.port import NO_OWNER, NodeIncarnation
@@ -80,6 +82,8 @@ STALL_SECONDS: Final = 0.5
 """Gap between two ticks from which the node itself counts as stalled, so that reports may still be unread, in seconds."""
 CALLER_CHECK_SECONDS: Final = 0.5
 """Interval at which a job looks for its callers, in seconds."""
+COUNT_SECONDS: Final = 1.0
+"""Interval at which a node whose callers have had no automatic job looks for LiveKit's unnamed workers, in seconds."""
 REMEMBERED_WORKERS: Final = 32
 """Maximum number of workers that a job remembers having been offered to (`JobDispatchState.tried`)."""
 
@@ -110,6 +114,8 @@ class AttemptQuery(Params):
     job: str
     number: int
     """Serial number of the offer that the job's agent accepted."""
+    worker: str = ""
+    """Identity of the worker of an agent that has left. If this worker lives and omits the job, the job counts as done."""
 
 
 class AttemptResult(Result):
@@ -180,11 +186,19 @@ class AgentDispatcher(Feature):
         self._next_searches: dict[str, float] = {}
         """Earliest time of the next offer, by agent name, for names that had no available worker. Thousands of rooms
         may wait for the same agent name, so only one of their jobs polls the registry at a time."""
-        self._arrivals: dict[str, dict[tuple[str, str], None]] = {}
-        """Pending automatic dispatches: an ordered set of (room, identity) for each of ROOM_AGENT, PARTICIPANT_AGENT
-        and PUBLISHER_AGENT. Each pair gets a job if such a worker is connected. An empty identity means the whole
-        room."""
-        self._next_count_at = 0.0
+        self._arrivals: dict[str, dict[tuple[str, str], str]] = {
+            ROOM_AGENT: {},
+            PARTICIPANT_AGENT: {},
+            PUBLISHER_AGENT: {},
+        }
+        """Pending automatic dispatches by agent name: the peer id for each (room, identity). Each pair gets a job as soon
+        as such a worker is connected. An empty identity means the whole room."""
+        self._counted_at = dict.fromkeys(self._arrivals, -math.inf)
+        """Time of the last request for the number of workers, by agent name."""
+        self._has_news: set[str] = set()
+        """Agent names with an arrival since that request."""
+        self._pruned_size = 0
+        """Number of pending dispatches after the last removal of those whose callers have left."""
         self.takeovers = 0
         """Number of lost agents whose job was offered to other workers."""
         self.failures = 0
@@ -212,9 +226,7 @@ class AgentDispatcher(Feature):
         if now > self._ticked_at + STALL_SECONDS:
             self._stalled_at = now
         self._ticked_at, self._failed = now, set()
-        if self._arrivals and now >= self._next_count_at:
-            self._next_count_at = now + RETRY_SECONDS
-            self._dispatch_arrivals()
+        self._dispatch_arrivals(now)
         for room in [*self._agents.staffed.values()]:
             for job in [*jobs_of(room).values()]:
                 dispatches[job.id] = self._dispatches.get(job.id) or JobDispatchState(now, void_number=job.number)
@@ -334,7 +346,7 @@ class AgentDispatcher(Feature):
     def _ask_worker(self, room: Room, job: Job, dispatch: JobDispatchState) -> None:
         """Ask the registry what has become of a missing agent, and count the agent as lost unless it deserves more time."""
         dispatch.next_at = self._clock() + RETRY_SECONDS
-        query, registry = AttemptQuery(job.id, job.number), REGISTRY + job.agent
+        query, registry = AttemptQuery(job.id, job.number, job.left_worker), REGISTRY + job.agent
 
         def decide(result: AttemptResult | None) -> None:
             now, settings = self._clock(), self._settings.agents
@@ -348,6 +360,10 @@ class AgentDispatcher(Feature):
                 return
             if status is not None and status.state == "done":
                 self._end(room, job, "the agent has finished")
+                return
+            if status is None and job.left_worker:  # a worker that stops makes its agents leave
+                release_job(room, job, job.number)
+                self._note_absence(room, job, dispatch, now)
                 return
             job.counted = job.number
             dispatch.stalls += dispatch.is_silent
@@ -367,6 +383,8 @@ class AgentDispatcher(Feature):
         settings, now, since = self._settings.agents, self._clock(), dispatch.waiting_since
         if status is not None and status.state != "starting":
             return since
+        if status is not None and job.left_worker:  # the job's function is still cleaning up
+            return math.inf
         if now < self._stalled_at + STALL_SECONDS:  # the reports of agent and worker may still be unread
             return since + settings.reconnect_seconds
         if dispatch.is_silent:
@@ -475,37 +493,66 @@ class AgentDispatcher(Feature):
         if room.id.startswith(REGISTRY):
             return
         self._note_arrival(PARTICIPANT_AGENT, room, participant)
-        names_agents = claims.room_config is not None and claims.room_config.agents
-        if names_agents or room.dispatcher.audience_size or not is_caller(participant):
+        if (
+            room.dispatcher.audience_size
+            or not is_caller(participant)
+            or any(map(is_caller, room.dispatcher.listed.values()))
+        ):
             return
-        if not any(map(is_caller, room.dispatcher.listed.values())):
-            self._arrivals.setdefault(ROOM_AGENT, {})[room.id, ""] = None
+        if claims.room_config is not None and claims.room_config.agents:
+            self._arrivals[ROOM_AGENT].pop((room.id, ""), None)  # of an earlier meeting
+        else:
+            self._arrivals[ROOM_AGENT][room.id, ""] = ""
+            self._has_news.add(ROOM_AGENT)
 
     def on_publish(self, room: Room, participant: Participant) -> None:
         self._note_arrival(PUBLISHER_AGENT, room, participant)
 
     def _note_arrival(self, agent: str, room: Room, participant: Participant) -> None:
         if is_caller(participant):
-            self._arrivals.setdefault(agent, {})[room.id, participant.identity] = None
+            self._arrivals[agent][room.id, participant.identity] = participant.peer
+            self._has_news.add(agent)
 
-    def _dispatch_arrivals(self) -> None:
+    def _dispatch_arrivals(self, now: float) -> None:
         """Create jobs for the rooms and participants queued in `_arrivals`, if LiveKit workers without an agent name exist.
 
         Send one `countWorkers` request per registry for the whole batch, instead of one per join.
         """
-        arrivals, self._arrivals = self._arrivals, {}
-        for agent, targets in arrivals.items():
-            registry = REGISTRY + agent
-            request = AdminRequest("countWorkers", {"room": registry}, {}, b"")
-            add_jobs = partial(self._add_automatic_jobs, agent, [*targets])
-            self._ask_registry(request, AgentWorkerCount, partial(self.count_workers, registry), add_jobs)
+        if sum(map(len, self._arrivals.values())) > 2 * self._pruned_size:  # the cost per join stays constant
+            self._prune_arrivals()
+        for agent, targets in self._arrivals.items():
+            interval = RETRY_SECONDS if agent in self._has_news else COUNT_SECONDS
+            if not targets or now < self._counted_at[agent] + interval:
+                continue
+            if not any(self._find_waiting_room(*entry) for entry in reversed(targets.items())):
+                targets.clear()
+            else:
+                self._counted_at[agent] = now
+                self._has_news.discard(agent)
+                registry = REGISTRY + agent
+                request = AdminRequest("countWorkers", {"room": registry}, {}, b"")
+                add_jobs = partial(self._add_automatic_jobs, agent)
+                self._ask_registry(request, AgentWorkerCount, partial(self.count_workers, registry), add_jobs)
 
-    def _add_automatic_jobs(self, agent: str, targets: list[tuple[str, str]], count: AgentWorkerCount | None) -> None:
+    def _prune_arrivals(self) -> None:
+        self._arrivals = {
+            agent: {target: peer for target, peer in targets.items() if self._find_waiting_room(target, peer)}
+            for agent, targets in self._arrivals.items()
+        }
+        self._pruned_size = sum(map(len, self._arrivals.values()))
+
+    def _find_waiting_room(self, target: tuple[str, str], peer: str) -> Room | None:
+        """Return the room of an entry of `_arrivals`, or None if the callers of the entry have left."""
+        room = self._sessions.rooms.get(target[0])
+        return room if room is not None and (peer in room.participants if peer else has_callers(room)) else None
+
+    def _add_automatic_jobs(self, agent: str, count: AgentWorkerCount | None) -> None:
         if count is None or not count.workers:
             return
-        for name, identity in targets:
-            room = self._sessions.rooms.get(name)
-            if room is None or not has_callers(room) or len(jobs_of(room)) >= MAX_JOBS:
+        targets, self._arrivals[agent] = self._arrivals[agent], {}
+        for (name, identity), peer in targets.items():
+            room = self._find_waiting_room((name, identity), peer)
+            if room is None or len(jobs_of(room)) >= MAX_JOBS:
                 continue
             if not any((job.agent, job.participant) == (agent, identity) for job in jobs_of(room).values()):
                 self._agents.request(room, agent).participant = identity
@@ -544,8 +591,13 @@ class AgentDispatcher(Feature):
 
     def get_attempt(self, registry: str, query: AttemptQuery) -> AttemptResult:
         """Return what the workers in a registry room of this node report about an agent."""
-        room = self._sessions.rooms.get(registry)
-        return AttemptResult(None if room is None else find_attempt(room, self._clock(), query.job, query.number))
+        room, now = self._sessions.rooms.get(registry), self._clock()
+        if room is None:
+            return AttemptResult()
+        status = find_attempt(room, now, query.job, query.number)
+        if status is None and any(worker.identity == query.worker for worker, _ in list_live_workers(room, now)):
+            status = JobOfferStatus(query.job, query.number, "done")
+        return AttemptResult(status)
 
     def count_workers(self, registry: str) -> AgentWorkerCount:
         """Count the connected workers in a registry room of this node, including full and stalled workers."""

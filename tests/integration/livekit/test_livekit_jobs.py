@@ -29,6 +29,9 @@ from palaver.client import connect
 from palaver.features.agents.jobs import Job, jobs_of
 from palaver.server import ANY_ROOM, make_token
 from palaver.signaling.administration import OPERATOR
+from palaver.tasks import cancel_and_wait
+from palaver.worker import Job as WorkerJob
+from palaver.worker import Worker as PalaverWorker
 
 CONFIG = {"agents": [{"agentName": "helper"}], "metadata": "shop"}
 PATIENT = {"silent_seconds": 60.0, "reconnect_seconds": 60.0, "backoff_seconds": 0.0}
@@ -181,6 +184,43 @@ async def test_draining_livekit_agent_worker_hands_over_only_the_jobs_still_runn
                 assert (await receive(process, "join")).join.participant.sid == first.sid
         else:
             assert list_jobs(node) == []
+
+
+@pytest.mark.parametrize("end", ["stop", "exception", "return"])
+async def test_agent_that_leaves_with_a_livekit_client_is_replaced_unless_its_function_returns(end: str) -> None:
+    """Pipecat's transport sends `leave` whatever ends its pipeline."""
+    sids: list[str] = []
+
+    async def serve(job: WorkerJob) -> None:
+        async with joined(node, job.token) as transport:
+            try:
+                sids.append((await receive(transport, "join")).join.participant.sid)
+                if end == "stop" or job.attempt > 1:
+                    await asyncio.Future()
+                if end == "exception":
+                    raise RuntimeError("the model is gone")
+            finally:
+                await send(transport, leave=LeaveRequest())
+                async for _ in transport:
+                    pass
+
+    def start_worker(identity: str) -> None:
+        token = make_token(KEY_ID, SECRET, identity, "agents:helper", agent=True, hidden=True)
+        workers.append(asyncio.create_task(PalaverWorker("helper", serve, url=node.url, token=token).run()))
+
+    workers: list[asyncio.Task[None]] = []
+    async with call() as node:
+        try:
+            start_worker("old")
+            await wait_until(lambda: sids)
+            if end == "stop":
+                await cancel_and_wait(*workers)
+                start_worker("new")
+            await wait_until(lambda: len(sids) > 1 or not list_jobs(node))
+            assert sids == [sids[0]] * (1 if end == "return" else 2)
+            assert [job.failures for job in list_jobs(node)] == {"stop": [0], "exception": [1], "return": []}[end]
+        finally:
+            await cancel_and_wait(*workers)
 
 
 async def test_permissions_registered_by_a_livekit_agent_worker_apply_to_its_agents() -> None:

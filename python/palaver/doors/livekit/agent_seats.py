@@ -11,7 +11,15 @@ from palaver.admin.operation import Operation, OperationCall
 from palaver.doors.livekit.agent_sessions import list_chat
 from palaver.doors.livekit.room_service import AdminApiClient
 from palaver.doors.livekit.twirp import TwirpError
-from palaver.features.agents.jobs import ChatMessage, check_identity, find_agent, find_job, jobs_of, release_job
+from palaver.features.agents.jobs import (
+    ChatMessage,
+    check_identity,
+    find_agent,
+    find_job,
+    jobs_of,
+    release_job,
+    update_job,
+)
 from palaver.protocol.methods.session import EMPTY, Empty
 from palaver.protocol.types import Params, Result
 from palaver.rooms.room import Room
@@ -41,6 +49,13 @@ class ReleaseRequest(Params):
     """Serial number of the offer whose agent hands the job over."""
 
 
+class LeaveRequest(Params):
+    number: int
+    """Serial number of the offer whose agent leaves."""
+    worker: str
+    """Identity of the agent's worker."""
+
+
 class IdentityRequest(Params):
     identity: str
 
@@ -61,6 +76,9 @@ class AgentSeats:
                       "Get the offer whose agent has the seat of a job.", self._get_seat, SeatResult),
             Operation("POST", "/v1/rooms/{room}/agents/{job}/release", "releaseAgentSeat",
                       "Hand a job over to another worker.", self._release, Empty, body=ReleaseRequest, body_required=True),
+            Operation("POST", "/v1/rooms/{room}/agents/{job}/leave", "leaveAgentSeat",
+                      "Let the worker decide the job of an agent that leaves.", self._leave, Empty,
+                      body=LeaveRequest, body_required=True),
             Operation("POST", "/v1/rooms/{room}/agents/{job}/identity", "resolveAgentIdentity",
                       "Get the identity for the next agent of a job.", self._resolve_identity, IdentityResult,
                       body=IdentityRequest, body_required=True),
@@ -94,6 +112,13 @@ class AgentSeats:
         room = self._rooms.get(call.path["room"])
         if room is not None and (job := jobs_of(room).get(call.path["job"])) is not None:
             release_job(room, job, call.body.number)
+        return EMPTY
+
+    def _leave(self, call: OperationCall) -> Empty:
+        room = self._rooms.get(call.path["room"])
+        job = None if room is None else jobs_of(room).get(call.path["job"])
+        if room is not None and job is not None and job.number == call.body.number:
+            update_job(room, job, left_worker=call.body.worker)
         return EMPTY
 
 
@@ -136,3 +161,13 @@ async def release_seat(admin: AdminApiClient, room: str, job: str, number: int) 
         await admin.call("releaseAgentSeat", room=room, job=job, body={"number": number})
     except TwirpError as error:
         log.warning("a job cannot be handed over: %s", error, extra={"job": job})
+
+
+async def leave_seat(admin: AdminApiClient, room: str, job: str, number: int, worker: str) -> bool:
+    """Let the worker's report decide the job of a leaving agent. Return False if the room's owner has not confirmed that."""
+    try:
+        await admin.call("leaveAgentSeat", room=room, job=job, body={"number": number, "worker": worker})
+    except TwirpError as error:
+        log.warning("a job ends with its agent, whatever its worker reports: %s", error, extra={"job": job})
+        return False
+    return True

@@ -17,7 +17,7 @@ from livekit.protocol.rtc import LeaveRequest, RequestResponse, SignalResponse
 
 from palaver.doors.client import BackgroundTasks, ClientEventListener, RequestRefused, RequestRefusedAsBusy
 from palaver.doors.guard import AdmittedRequest
-from palaver.doors.livekit.agent_seats import fetch_seat
+from palaver.doors.livekit.agent_seats import fetch_seat, leave_seat
 from palaver.doors.livekit.data_replay import DataReplay
 from palaver.doors.livekit.data_tracks import DataTracks
 from palaver.doors.livekit.devices import (
@@ -465,7 +465,7 @@ class LiveKitParticipant(ClientEventListener):
         while (message := await self._socket.receive()) is not None:
             kind = message.WhichOneof("message") or ""
             if kind == "leave":
-                if await self._has_released_job():
+                if await self._keeps_job():
                     break  # the seat remains for the next agent
                 await self.client.leave(may_return=True)  # the SDK sends the same message for a reload
                 return
@@ -474,11 +474,16 @@ class LiveKitParticipant(ClientEventListener):
             await self.client.leave()
         self.client.disconnect()
 
-    async def _has_released_job(self) -> bool:
-        """Return whether the client is an agent that leaves because its worker shuts down, so that its job continues."""
+    async def _keeps_job(self) -> bool:
+        """Return whether the leaving client is an agent whose job may continue at another worker."""
         claims = self._claims
         if not claims.job:
             return False
+        if claims.worker is not None and claims.worker.room:
+            # Libraries such as Pipecat also leave after an exception or a cancellation. Only the worker knows the cause.
+            return await leave_seat(
+                self._admin, claims.grants.room, claims.identity, claims.job, claims.worker.identity
+            )
         return (await fetch_seat(self._admin, claims.grants.room, claims.identity)).released == claims.job
 
     # --- events of the node ---

@@ -93,6 +93,8 @@ class Job(Struct):
     """Turn that is not in `chat` yet. A new word does not cause a replication, which would copy the whole job each time."""
     chosen_identity: str = ""
     """Identity that a LiveKit worker has chosen for the agent, or empty."""
+    left_worker: str = ""
+    """Identity of the worker whose agent has left with a LiveKit client, or empty. Its report decides whether the job is done."""
 
     @property
     def identity(self) -> str:

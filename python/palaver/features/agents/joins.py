@@ -101,5 +101,5 @@ class AgentJoins:
             room.set_traits(previous, params.traits)
             result = steps.join_result(message)
         result.messages, result.message_seqs = list_missed_messages(room, job, previous), {}
-        update_job(room, job, number=claims.job, attempts=job.attempts + (claims.job != job.number))
+        update_job(room, job, number=claims.job, left_worker="", attempts=job.attempts + (claims.job != job.number))
         return result

@@ -514,6 +514,7 @@ def test_unnamed_livekit_agent_workers_get_a_job_per_room_participant_or_publish
     office = Office(node_settings(doors={"livekit": True}))
     office.run(0.5)
     assert jobs_of(office.room) == {}, "there are no such workers yet"
+    office.caller.call("leave")
     workers = [office.worker(agent, agent) for agent in (ROOM_AGENT, PARTICIPANT_AGENT, PUBLISHER_AGENT)]
     office.run(0.1)
     bob = office.enter("bob", room="new")
@@ -546,3 +547,41 @@ def test_worker_of_a_replaced_secret_gets_no_job(office: Office) -> None:
     office.run(2)
     assert not worker.take("jobOffered")
     assert worker.closed is not None and "removed or replaced" in worker.closed[1]
+
+
+def test_unnamed_livekit_agent_workers_get_one_job_for_callers_who_came_before_them() -> None:
+    office = Office(node_settings(doors={"livekit": True}))
+    office.caller.call("createProducer", id="mic", transport="t", kind="audio", source="microphone")
+    office.enter("gone").call("leave")
+    office.run(30.0)
+    workers = [office.worker(agent, agent) for agent in (ROOM_AGENT, PARTICIPANT_AGENT, PUBLISHER_AGENT)]
+    offers = [office.wait_for_offer(worker) for worker in workers]
+    assert [offer.get("participant", "") for offer in offers] == ["", "caller", "caller"]
+    for offer in offers:
+        agent = office.connect()
+        agent.join("room", token=offer["token"])
+        agent.call("leave")
+    office.run(5.0)
+    assert jobs_of(office.room) == {}, "a finished job does not begin again"
+
+
+@pytest.mark.parametrize("outcome", ["done", "forgotten"])
+def test_job_of_an_agent_that_has_left_a_livekit_client_ends_when_its_worker_has_finished(
+    office: Office, outcome: str
+) -> None:
+    job, ann = office.request(), office.worker("ann")
+    offer = office.wait_for_offer(ann)
+    office.report_progress(ann, offer, "starting")
+    agent = office.connect()
+    agent.join("room", token=offer["token"])
+    office.run(0.1)
+    job.left_worker = "ann"
+    agent.lose()
+    office.run(office.settings.agents.reconnect_seconds + 2)
+    assert job.id in jobs_of(office.room) and not ann.take("jobOffered")
+    office.report_progress(ann, offer, "done")
+    if outcome == "forgotten":
+        office.offers.clear()
+        ann.call("reportAgent", free=3)
+    office.run(1.0)
+    assert not jobs_of(office.room) and not ann.take("jobOffered")
