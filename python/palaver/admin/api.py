@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import math
 from bisect import bisect_right
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from functools import partial
 from typing import Any, Final, TypeVar
 
@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from palaver.admin.audit_log import log_operation
 from palaver.admin.cluster_client import ONLY_RUNNING, ClusterAdminClient
+from palaver.admin.open_rooms import MAX_LOOKUPS, RoomNames
 from palaver.admin.openapi import openapi
 from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.requests import (
@@ -23,7 +24,17 @@ from palaver.admin.requests import (
     encode_result,
     failure_response,
 )
-from palaver.admin.schemas import ListQuery, NodeItemCount, NodeRef, OpenApi, Order, RoomPage, SessionPage
+from palaver.admin.schemas import (
+    ListQuery,
+    NodeItemCount,
+    NodeRef,
+    OpenApi,
+    Order,
+    RoomPage,
+    RoomQuery,
+    RoomView,
+    SessionPage,
+)
 from palaver.admin.views import room_sort_key
 from palaver.protocol.errors import ProtocolError
 from palaver.version import VERSION
@@ -32,6 +43,7 @@ NODE_PATHS: Final = ("/v1/cluster", "/v1/node", "/v1/drain", "/v1/undrain", "/v1
 """Prefixes of the operations that need neither the rooms nor the records of the cluster."""
 RETRY_SECONDS: Final = 5
 """Time after which a caller should repeat a request to an unavailable node, in seconds."""
+LIST_MOVING: Final = AdminRequest("listMovingRooms", {}, {}).encode()
 
 
 class AdminApi:
@@ -50,7 +62,7 @@ class AdminApi:
         self.decode = partial(decode_request, wide_names=wide_names)
         self.why_unavailable: Callable[[], str | None] = lambda: None
         """Function that returns why the node refuses all operations outside NODE_PATHS, or None."""
-        self._forwarder = None if nodes is None else RequestForwarder(nodes)
+        self._forwarder = None if nodes is None else RequestForwarder(nodes, self.execute)
         self.operations = (
             *operations,
             Operation("GET", "/v1/openapi.json", "openapi", "Get this API as an OpenAPI 3.1 document.",
@@ -96,8 +108,10 @@ Page = TypeVar("Page", RoomPage, SessionPage)
 class RequestForwarder:
     """Forwarder of admin requests to the owner of a room, or to all nodes for a cluster-wide list."""
 
-    def __init__(self, nodes: ClusterAdminClient) -> None:
+    def __init__(self, nodes: ClusterAdminClient, execute: Callable[[AdminRequest], Awaitable[AdminResponse]]) -> None:
+        """`execute` runs an operation at this node, or at the owner of the operation's room."""
         self._nodes = nodes
+        self._execute = execute
 
     async def forward(self, operation: Operation, request: AdminRequest, call: OperationCall) -> AdminResponse | None:
         """Return the reply of other nodes, or None if this node must execute the operation itself. Raises ProtocolError."""
@@ -127,8 +141,15 @@ class RequestForwarder:
         order: Order = getattr(call.query, "order", "name")
         is_spread = operation.result in (RoomPage, SessionPage) and order == "name"
         share = _likely_share(limit, 1 + len(workers or self._nodes.other_nodes())) if is_spread else limit
+        lists_rooms = operation.id == "listRooms"
+        moving = set(self._nodes.moving_rooms() if lists_rooms else ())
         own = self._nodes.this_node(), await operation.execute(call)
-        responses = await self._ask_all(workers, _with_query(request, limit=str(share)))
+        asking = self._ask_all(workers, _with_query(request, limit=str(share)))
+        if lists_rooms:  # at the same time, so that a silent node delays the list only once
+            reports, responses = await asyncio.gather(self._ask_all(workers, LIST_MOVING), asking)
+            moving |= _room_names(response for _, response in reports)
+        else:
+            responses = await asking
         pages: list[Any] = [decode_response(response, operation.result, operation.status) for _, response in responses]
         nodes = [node for node, _ in responses]
         if share < limit:
@@ -139,10 +160,42 @@ class RequestForwarder:
         running = self._nodes.other_nodes() if unresponsive else []
         if ONLY_RUNNING in call.door_arguments:
             unresponsive = [node for node in unresponsive if node in running]
-        merged = merge_pages([(node, page) for node, page in answers if page is not None], unresponsive, limit, order)
+        received = [(node, page) for node, page in answers if page is not None]
+        is_complete = not lists_rooms or await self._add_moving_rooms(received, moving, call.query)
+        if not is_complete and not unresponsive:
+            raise ProtocolError("unavailable", "the list would lack a room whose new owner has not answered")
+        merged = merge_pages(received, unresponsive, limit, order)
         if unresponsive and operation.result is RoomPage:
-            merged.taken_over = not any(node in running for node in unresponsive)
+            merged.taken_over = is_complete and not any(node in running for node in unresponsive)
         return merged
+
+    async def _add_moving_rooms(
+        self, pages: list[tuple[NodeRef, RoomPage]], moving: set[str], query: RoomQuery
+    ) -> bool:
+        """Add the rooms that neither their old nor their new owner has listed. Return False if an owner does not answer.
+
+        `pages` begins with this node's. `moving` has the rooms that were changing owners before the pages were made.
+        """
+        reports = await asyncio.gather(*(self._nodes.ask_node(node.id, LIST_MOVING) for node, _ in pages[1:]))
+        names = moving.union(self._nodes.moving_rooms(), _room_names(reports))
+        names -= {view.id for _, page in pages for view in page.rooms if view.epoch}
+        missing = sorted(name for name in names if query.search.casefold() in name.casefold())
+        if query.order == "name":
+            last = min((page.cursor for _, page in pages if page.cursor is not None), default=None)
+            missing = [name for name in missing if query.cursor < name and (last is None or name <= last)]
+        by_node = {node.id: page for node, page in pages}
+        for start in range(0, len(missing), MAX_LOOKUPS):
+            responses = await asyncio.gather(*map(self._get_room, missing[start : start + MAX_LOOKUPS]))
+            if any(response.status not in (200, 404) for response in responses):
+                return False
+            for view in filter(None, (decode_response(response, RoomView) for response in responses)):
+                if view.node is not None and (page := by_node.get(view.node.id)) is not None:
+                    page.rooms.append(view)
+                    page.total = max(page.total, sum(bool(room.epoch) for room in page.rooms))
+        return True
+
+    def _get_room(self, name: str) -> Awaitable[AdminResponse]:
+        return self._execute(AdminRequest("getRoom", {"room": name}, {}))
 
     async def _ask_all(self, workers: Sequence[NodeRef], request: bytes) -> list[tuple[NodeRef, AdminResponse | None]]:
         if not workers:
@@ -171,6 +224,11 @@ def _likely_share(limit: int, nodes: int) -> int:
     """Return the number of entries of a page that one node rarely exceeds: the mean and two standard deviations."""
     mean = limit / nodes
     return min(limit, math.ceil(mean + 2 * math.sqrt(mean)))
+
+
+def _room_names(responses: Iterable[AdminResponse | None]) -> set[str]:
+    replies = (decode_response(response, RoomNames) for response in responses)
+    return {name for reply in replies if reply is not None for name in reply.names}
 
 
 def _with_query(request: AdminRequest, **parameters: str) -> bytes:

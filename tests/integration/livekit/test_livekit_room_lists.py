@@ -69,13 +69,23 @@ async def test_page_is_full_although_one_node_has_more_than_its_share(pair: Pair
 
 
 async def test_list_has_a_room_that_moves_to_a_node_which_has_already_answered(pair: Pair) -> None:
+    moving = iter(pair.rooms)
+
     def hand_over_and_answer(request: bytes, reply) -> None:
         if b"listRooms" in request:
-            assert pair.owner.rooms.hand_over(pair.rooms[0])
+            assert pair.owner.rooms.hand_over(next(moving))
         pair.answer(request, reply)
+
+    async def list_page(**query: str) -> list[str]:
+        request = AdminRequest("listRooms", {}, {"cluster": "true", **query})
+        page = decode_response(await pair.asked.node.admin_service.door_api.execute(request), RoomPage)
+        return [room.id for room in page.rooms]
 
     pair.owner.owner_requests.answer_admin = hand_over_and_answer
     assert await pair.list_rooms() == pair.rooms
+    assert await list_page() == pair.rooms
+    assert await list_page(cursor=pair.rooms[0], limit="3") == pair.rooms[1:4]
+    assert await list_page(search="other") == []
 
 
 async def test_lists_fail_while_an_owner_does_not_answer(pair: Pair, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -9,7 +9,7 @@ import msgspec
 import pytest
 
 from palaver.admin import EventsApi, RequestExecutor
-from palaver.admin.api import RequestForwarder
+from palaver.admin.api import AdminApi, RequestForwarder
 from palaver.admin.event_schemas import RoomLog
 from palaver.admin.requests import AdminRequest, AdminResponse, decode_request, encode_result
 from palaver.admin.schemas import NodeRef
@@ -76,7 +76,7 @@ class Node:
         (operation,) = (each for each in self.api.operations if each.id == "getRoomLog")
         asked = AdminRequest(operation.id, {"room": "lab"}, query)
         call = decode_request(operation, asked)
-        answer = await RequestForwarder(self).forward(operation, asked, call)
+        answer = await RequestForwarder(self, AdminApi((), lambda: None).execute).forward(operation, asked, call)
         answer = answer or encode_result(operation, await operation.handler(call))
         assert answer.status == 200
         return [(each.room.sid, each.seq) for each in msgspec.json.decode(answer.body, type=RoomLog).events]
