@@ -91,7 +91,7 @@ class ProtocolAdapters:
             livekit = LiveKitAdapter(plane, admin)
             packets = DataPacketRouter(plane)
             rpc = ServerRpc(admin, plane, packets)
-            rooms = RoomService(admin)
+            rooms = RoomService(admin, lambda: plane.auth.settings.rooms.remote_unmute)
             stream_keys = ingresses = IngressStore(plane)
             egress = EgressService(admin, rooms)
             services = {

@@ -330,3 +330,16 @@ async def test_room_owner_node_checks_the_rights_of_a_livekit_api_caller_itself(
     async with joined_client(node, "tara", "demo"):
         request = AdminRequest(operation, {"room": "demo"}, {}, b'{"identity": "tara"}', caller=caller)
         assert (await node.node._parts.admin.door_api.execute(request)).status == 403
+
+
+async def test_livekit_unmute_fails_if_it_neither_turns_the_track_on_nor_lifts_a_mute(node: RunningNode) -> None:
+    async def set_muted(muted: bool) -> str:
+        request = api.MuteRoomTrackRequest(room="demo", identity="tara", track_sid="TR_mic", muted=muted)
+        return (await call_api(node, server_token(roomAdmin=True, room="demo"), "MutePublishedTrack", request)).code
+
+    async with joined_client(node, "olga", "demo", role="owner") as olga, joined_client(node, "tara", "demo") as tara:
+        await tara.call("createProducer", id="mic", transport="t", kind="audio", source="microphone")
+        assert [await set_muted(muted) for muted in (False, True, False)] == ["ok", "ok", "failed_precondition"]
+        await olga.call("mute", target={"producer": "mic"})
+        assert await set_muted(False) == "ok"
+        assert (await tara.call("resumeProducer", id="mic"))["paused"] == {"self": False, "moderator": False}

@@ -13,7 +13,7 @@ from typing import Any, Final, TypeVar
 import msgspec
 from livekit.protocol import room as api
 from livekit.protocol.agent_dispatch import JRP_NEVER, CreateAgentDispatchRequest, RoomAgentDispatch
-from livekit.protocol.models import Codec, DataPacket, ParticipantInfo, ParticipantPermission, Room, TrackInfo
+from livekit.protocol.models import Codec, DataPacket, ParticipantInfo, ParticipantPermission, Room
 from msgspec.structs import replace
 
 from palaver.admin import AdminResponse
@@ -31,6 +31,7 @@ from palaver.doors.livekit.track import MIME_TYPES, SOURCES, Track
 from palaver.doors.livekit.twirp import Method, TwirpError
 from palaver.doors.requests import claims_of, error_of
 from palaver.features.agents.jobs import MAX_JOBS, ROOM_AGENT
+from palaver.protocol.methods.producer import ProducerInfo
 from palaver.protocol.types import LIVEKIT_METADATA
 from palaver.rooms.reserved import REGISTRY
 from palaver.rooms.rights import Claims, RoleDemotions, is_moderator
@@ -130,8 +131,9 @@ class AdminTokenVerifier:
 
 
 class RoomService:
-    def __init__(self, admin: AdminApiClient) -> None:
+    def __init__(self, admin: AdminApiClient, has_remote_unmute: Callable[[], bool] = lambda: False) -> None:
         self._call = admin.call
+        self._has_remote_unmute = has_remote_unmute
         self.methods = {
             "CreateRoom": Method(api.CreateRoomRequest, self.create_room),
             "ListRooms": Method(api.ListRoomsRequest, self.list_rooms),
@@ -273,16 +275,22 @@ class RoomService:
         """Mute or unmute a track.
 
         The participant can undo the mute. Unmuting a microphone or camera sends the participant a request, which a
-        LiveKit client gets only with `rooms.remote_unmute`, because its SDK obeys without asking.
+        LiveKit client gets only with `rooms.remote_unmute`, because its SDK obeys without asking. Without that
+        setting, raise TwirpError `failed_precondition` if the track stays muted and had no moderator's mute.
         """
         require_admin(claims, request.room)
         producer = producer_of(request.track_sid)
-        await self._find_track(request, producer)
+        before = await self._find(request.room, request.identity)
+        _find_track(before, producer)
         body: dict[str, Any] = {"target": {"producer": producer}}
         if request.muted:
             body["lasting"] = False
         await self._call("mute" if request.muted else "unmute", room=request.room, body=body, caller=person_of(claims))
-        return api.MuteRoomTrackResponse(track=await self._find_track(request, producer))
+        track = _find_track(await self._find(request.room, request.identity), producer)
+        if not request.muted and track.paused and track.source not in before.muted and not self._has_remote_unmute():
+            rule = "the track stays muted until its participant unmutes it, because rooms.remote_unmute is off"
+            raise TwirpError("failed_precondition", rule)
+        return api.MuteRoomTrackResponse(track=Track.of(track).info)
 
     async def send_data(self, request: api.SendDataRequest, claims: Claims) -> api.SendDataResponse:
         require_admin(claims, request.room)
@@ -317,12 +325,12 @@ class RoomService:
             raise TwirpError("not_found", NOT_IN_ROOM)
         return page.participants[0]
 
-    async def _find_track(self, request: api.MuteRoomTrackRequest, id: str) -> TrackInfo:
-        participant = await self._find(request.room, request.identity)
-        for producer in participant.producers:
-            if producer.id == id and producer.kind != "data":
-                return Track.of(producer).info
-        raise TwirpError("not_found", "the participant has no such track")
+
+def _find_track(participant: ParticipantView, id: str) -> ProducerInfo:
+    for producer in participant.producers:
+        if producer.id == id and producer.kind != "data":
+            return producer
+    raise TwirpError("not_found", "the participant has no such track")
 
 
 def _require(grant: bool, name: str) -> None:
