@@ -378,7 +378,7 @@ class BanPage(Result):
 
 class BanResult(Result):
     ban: BanView
-    ended: Annotated[int, Meta(description="Number of sessions ended on this node.")]
+    ended: Annotated[int, Meta(description="Number of ended sessions, at the nodes that have answered.")]
 
 
 class LiftBanResult(Result):

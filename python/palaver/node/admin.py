@@ -51,6 +51,7 @@ def create_admin(node: NodeParts) -> NodeAdminService:
     node_api = NodeApi(lambda: node_report(node), lambda: node_view(node))
     nodes, door_api, finished = node.other_nodes, node.door_api, node.finished_recordings
     participants = ParticipantsApi(plane.moves, door_api.execute)
+    bans = BansApi(administration, nodes)
     room_api = RoomsApi(sessions, administration, nodes)
     recordings = RecordingsApi(
         administration, plane.sessions.features.get(Recordings).controller, node.recorders.mixes.current
@@ -67,6 +68,7 @@ def create_admin(node: NodeParts) -> NodeAdminService:
         *RoomStateApi(administration, nodes).operations,
         *OpenRoomsApi(door_api.execute, nodes).operations,
         room_api.send_operation,
+        bans.count_operation,
     )
     events = EventsApi(sessions.rooms, webhooks, nodes)
     refusals = RefusedJoinsApi(plane.refused_joins.recent, nodes)
@@ -97,7 +99,7 @@ def create_admin(node: NodeParts) -> NodeAdminService:
     )
     table = [
         *room_api.operations,
-        *BansApi(administration).operations,
+        *bans.operations,
         *drain.operations,
         *events.operations,
         refusals.list_operation,

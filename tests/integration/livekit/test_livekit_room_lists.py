@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
-from itertools import count, islice
+from contextlib import AsyncExitStack
+from itertools import count, islice, product
 from pathlib import Path
 
 import pytest
@@ -12,6 +13,7 @@ from livekit.protocol.egress import ListEgressRequest
 from livekit.protocol.room import CreateRoomRequest, ListRoomsRequest, ListRoomsResponse
 
 from harness.clients.operator import ADMIN_SETTINGS, ADMIN_TOKEN, ask
+from harness.clients.raw_client import joined_client
 from harness.livekit.server_api import call_api, server_token, two_nodes
 from harness.processes.cluster import kill_together, open_room_at, process_cluster
 from harness.processes.node import RunningNode
@@ -155,3 +157,13 @@ def test_lists_omit_the_killed_voter_of_two_machines_only_if_its_rooms_were_take
         if partition == "serve":
             assert room in [listed.name for listed in ListRoomsResponse.FromString(body).rooms]
             assert room in [listed["id"] for listed in Admin(survivor.http, ADMIN_TOKEN).rooms()]
+
+
+async def test_ban_counts_the_sessions_that_it_ends_at_all_nodes() -> None:
+    async with two_nodes(http={"admin_token": ADMIN_TOKEN}) as nodes, AsyncExitStack() as stack:
+        rooms = [next(filter(node.node.other_nodes.would_own, map(str, count()))) for node in nodes]
+        for identity, room in product(("ada", "bob"), rooms):
+            await stack.enter_async_context(joined_client(nodes[0], identity, room))
+        for body, ended in (({"identity": "ada"}, 2), ({"identity": "bob", "room": rooms[1]}, 1)):
+            reply = await asyncio.to_thread(Admin(nodes[0].http, ADMIN_TOKEN).call, "POST", "bans", body)
+            assert reply["ended"] == ended

@@ -250,7 +250,7 @@ async def test_room_kicks_and_bans_apply_at_all_worker_processes(tmp_path: Path)
             room = next(room for room, worker in where.items() if worker == 1)
             first = node.where["workers"][0]["http"]
             banned = ask(first, "/v1/bans", "POST", {"identity": "guest", "room": room})
-            assert (banned.status, banned.json["ended"]) == (201, 0), "its stay is at the other worker"
+            assert (banned.status, banned.json["ended"]) == (201, 1), "its stay is at the other worker"
             await wait_until(lambda: guests[room].state == "closed", "the guest is out of that room")
             assert {each.state for each in guests.values()} == {"closed", "joined"}
             assert ask(first, "/v1/bans", "POST", {"identity": "guest"}).status == 201
