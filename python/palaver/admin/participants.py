@@ -75,6 +75,7 @@ class ParticipantsApi:
         room, target = self._find(call)
         actor = moderator_of(call.caller, room)
         token, claims = self._moves.authorize(room, target, body.room, body.token, actor)
+        await self._moves.check_approval(target.session, claims, body.room)
         muted = sorted(room.mutes.single.get(target.identity, ()))
         arrival = msgspec.json.encode(ArrivalBody(claims, room.call, muted, actor.identity))
         response = await self._administer(AdminRequest("expectParticipant", {"room": body.room}, {}, arrival))

@@ -6,7 +6,7 @@ A move is a new join: the client gets the event `youMoved` with a token for the 
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import Final
@@ -56,6 +56,8 @@ class ParticipantMoves:
     check_bans: Callable[[Claims, str], None]
     check_entry: Callable[[Claims, str], None]
     """Function (claims, room) that raises the ProtocolError with which the state of a room would refuse a join."""
+    check_approval: Callable[[SignalingSession, Claims, str], Awaitable[None]]
+    """Function (session, claims, room) that raises the ProtocolError with which the application would refuse a join."""
 
     def authorize(
         self, room: Room, target: Participant, destination: str, token: str | None, actor: Principal

@@ -218,6 +218,7 @@ class SignalingPlane:
             wall=wall,
             check_bans=auth.check_bans,
             check_entry=joins.check_entry,
+            check_approval=joins.check_approval,
         )
         self.peer_outcomes = ConnectionOutcomes()
         conversation = ConversationHandler(self.sessions, self.administration, wall, live)

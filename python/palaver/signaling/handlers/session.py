@@ -495,6 +495,12 @@ class SessionHandler:
                 await completed(self.auth.invitations.count_guest(request.claims, recheck))
             recheck()
 
+    async def check_approval(self, session: SignalingSession, claims: Claims, room: str) -> None:
+        """Raise the ProtocolError with which the application would refuse a session's join of another room."""
+        if self.join_policy is not None and self.join_policy.is_configured:
+            address = "" if session.sink is None else session.sink.address
+            await self._authorize(self.join_policy, JoinRequest(session, claims, room, ""), address)
+
     async def _authorize(self, join_policy: JoinPolicy, request: JoinRequest, address: str) -> JoinRequest:
         """Ask the application to authorize a join. Return the request with the application's changes.
 
