@@ -23,13 +23,13 @@ export interface Saying extends Pick<SendMessage, "to" | "keep" | "lossy"> {
 
 /** A request as JSON text, which may be sent more than once. */
 export interface EncodedRequest {
-  id: number;
+  id: number | string;
   method: string;
   text: string;
 }
 
 export interface Reply {
-  id: number;
+  id: number | string;
   result?: unknown;
   error?: WireError;
 }
@@ -46,7 +46,7 @@ export const newId = (): string =>
   [...crypto.getRandomValues(new Uint8Array(12))].map((byte) => byte.toString(16).padStart(2, "0")).join("");
 
 export class PendingRequests {
-  #pending = new Map<number, PendingRequest>();
+  #pending = new Map<number | string, PendingRequest>();
   #lastId = 0;
 
   /** Pending requests in the order of their creation. */
@@ -59,9 +59,9 @@ export class PendingRequests {
    * refer to the result. Throw a TypeError for params that JSON cannot represent.
    */
   create<Result>(
-    method: string, params: object, timeoutMs: number, onResult: (result: any) => Result,
+    method: string, params: object, timeoutMs: number, onResult: (result: any) => Result, uniqueId = "",
   ): { message: EncodedRequest; reply: Promise<Result> } {
-    const id = ++this.#lastId;
+    const id = uniqueId || ++this.#lastId;
     const message = { id, method, text: toJson({ jsonrpc: "2.0", id, method, params }) };
     const reply = new Promise<Result>((resolve, reject) => {
       const cancelTimeout = deadline(timeoutMs, () => {
@@ -91,7 +91,7 @@ export class PendingRequests {
     for (const { id, method } of this.messages) if (matches(method)) this.#take(id)?.reject(error);
   }
 
-  #take(id: number): PendingRequest | undefined {
+  #take(id: number | string): PendingRequest | undefined {
     const request = this.#pending.get(id);
     this.#pending.delete(id);
     request?.cancelTimeout();

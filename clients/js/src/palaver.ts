@@ -237,6 +237,7 @@ export class Palaver extends Emitter<ClientEvents> {
   }
 
   async #request(method: string, params: any, expiresAt = performance.now() + REQUEST_MS): Promise<any> {
+    const uniqueId = method.startsWith("app.") ? newId() : ""; // by which the node recognizes a repetition
     for (;;) {
       if (this.state === "closed" || this.state === "idle") {
         const cause = this.#closeError ? `the session has ended: ${this.#closeError.message}` : "not in a room";
@@ -250,7 +251,7 @@ export class Palaver extends Emitter<ClientEvents> {
           if (result.iceServers && !method.startsWith("app.")) this.iceServers = result.iceServers;
           this.emit("changed", {});
           return result;
-        });
+        }, uniqueId);
       } catch (error) {
         if (!(error instanceof RequestRefused)) throw error;
         const waitMs = error.waitMs ?? (method === "sdpOffer" && error.reason === "timeout" ? OFFER_RETRY_MS : null);
@@ -319,12 +320,12 @@ export class Palaver extends Emitter<ClientEvents> {
   // ---- requests
 
   #call<Result>(
-    method: string, params: object, timeoutMs: number, send: boolean, onResult: (result: any) => Result,
+    method: string, params: object, timeoutMs: number, send: boolean, onResult: (result: any) => Result, uniqueId = "",
   ): Promise<Result> {
     const { message, reply } = this.#requests.create(method, params, timeoutMs, (result): Result => {
       if (method === "sendMessage" && "id" in params && params.id) this.#sentMessages.add(message.text, result);
       return onResult(result);
-    });
+    }, uniqueId);
     if (send) this.#send(message);
     return reply;
   }

@@ -34,7 +34,7 @@ class Codec:
         self._encode = library.Encoder().encode
         self._decode = library.Decoder(Message | list[Message]).decode
 
-    def request(self, id: int, method: str, params: dict[str, Any], traceparent: str | None = None) -> bytes:
+    def request(self, id: int | str, method: str, params: dict[str, Any], traceparent: str | None = None) -> bytes:
         request = {"jsonrpc": "2.0", "id": id, "method": method, "params": params}
         if traceparent is not None:
             request["traceparent"] = traceparent

@@ -19,7 +19,7 @@ TraceParent = Callable[[], str | None]
 
 
 class PendingRequest:
-    def __init__(self, id: int, method: str, params: dict[str, Any], message: bytes = b"") -> None:
+    def __init__(self, id: int | str, method: str, params: dict[str, Any], message: bytes = b"") -> None:
         self.id = id
         self.method = method
         self.params = params
@@ -34,21 +34,22 @@ class PendingRequests:
     def __init__(self, traceparent: TraceParent | None = None, codec: Codec | None = None) -> None:
         self._codec = codec or Codec("json")
         self._traceparent = traceparent
-        self._pending: dict[int, PendingRequest] = {}
+        self._pending: dict[int | str, PendingRequest] = {}
         self._last_id = 0
 
-    def new(self, method: str, params: dict[str, Any]) -> PendingRequest:
-        """Encode and register a request.
+    def new(self, method: str, params: dict[str, Any], unique_id: str = "") -> PendingRequest:
+        """Encode and register a request, with the next number as its id unless it has a `unique_id`.
 
         Raise the codec's exception for params that cannot be encoded; then nothing is registered.
         """
         self._last_id += 1
+        id = unique_id or self._last_id
         keeps_null = method.startswith("app.")  # only the application knows whether null differs from a missing field
         present_params = {key: value for key, value in params.items() if value is not None or keeps_null}
         # A heartbeat does not belong to the trace in which its task was started.
         traceparent = None if method == "heartbeat" or self._traceparent is None else self._traceparent()
-        message = self._codec.request(self._last_id, method, present_params, traceparent)
-        request = PendingRequest(self._last_id, method, present_params, message)
+        message = self._codec.request(id, method, present_params, traceparent)
+        request = PendingRequest(id, method, present_params, message)
         self._pending[request.id] = request
         return request
 
@@ -63,7 +64,7 @@ class PendingRequests:
 
     def settle(self, message: Message) -> None:
         """Complete the request that a reply belongs to. Ignore the reply if the request has timed out."""
-        request = self._pending.pop(message.id, None) if isinstance(message.id, int) else None
+        request = None if message.id is None else self._pending.pop(message.id, None)
         if request is None or request.reply.done():
             return
         if (refusal := message.error) is not None:

@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal
 
-from palaver.client.codec import Codec, Encoding, Message
+from palaver.client.codec import Codec, Encoding, Message, new_id
 from palaver.client.credentials import Credentials, Token
 from palaver.client.errors import ClientError, ConnectionLost, RequestRefused, RequestTimeout, SessionLost
 from palaver.client.events import Event, EventStream
@@ -308,13 +308,14 @@ class Session:
         now = asyncio.get_running_loop().time
         factor = MEDIA_SETUP_TIMEOUT_FACTOR if method in MEDIA_SETUP_METHODS else 1
         deadline = now() + (seconds or factor * self._timeout)
+        unique_id = new_id() if method.startswith("app.") else ""  # by which the node recognizes a repetition
         while True:
             if self.state in ("new", "closed"):
                 code, cause = int(CloseCode.NORMAL), "the client is not connected"
                 if isinstance(self._end_error, ConnectionLost):
                     code, cause = self._end_error.code, f"the session has ended: {self._end_error.reason}"
                 raise ConnectionLost(code, f"{method}: {cause}")
-            request = self._requests.new(method, params)
+            request = self._requests.new(method, params, unique_id)
             request.on_result = partial(self._apply_result, request)
             if self.state != "reconnecting" or self._silent is not None:
                 self._send(request)

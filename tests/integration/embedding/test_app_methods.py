@@ -20,6 +20,7 @@ from palaver.app import App, Caller, ProtocolError, embed
 from palaver.client import RequestRefused, connect
 from palaver.features.app_methods.methods import MAX_CALLS_PER_CLIENT, MAX_PARAMS_BYTES, MAX_RESULT_BYTES
 from palaver.node import app_calls
+from palaver.server import AdminError
 
 
 @asynccontextmanager
@@ -275,6 +276,69 @@ async def test_waiting_handlers_are_bounded_and_hold_up_no_other_request(monkeyp
         assert (await ada.call("roomInfo"))["counts"]["peers"] == 2
         may_end.set()
         assert (await bob.socket.receive_json())["result"] == {}
+
+
+@pytest.mark.parametrize("cut", ["while it runs", "before its reply", "before its error"])
+async def test_a_call_runs_once_although_its_client_resumes_and_repeats_it(cut, monkeypatch):
+    app, payments, may_end = App(), [], asyncio.Event()
+
+    @app.method(role="participant", seconds=300)
+    async def pay(node, caller):
+        payments.append(caller.identity)
+        await may_end.wait()
+        if cut == "before its error":
+            raise ProtocolError("conflict", "the card is blocked", card=len(payments))
+        return {"payment": len(payments)}
+
+    async with node_of(app) as node, joined(node) as client:
+        resumes, lost = [], []
+        client.on("resumed", resumes.append)
+        call = asyncio.create_task(client.call("app.pay"))
+        await wait_until(lambda: payments)
+        socket = client._session._socket
+        if cut != "while it runs":
+            monkeypatch.setattr(socket, "on_message", lambda *message: lost.append(message))
+            may_end.set()
+            await wait_until(lambda: any(b"payment" in data or b"blocked" in data for data, _ in lost))
+        socket.socket.close(4000)
+        await wait_until(lambda: resumes)
+        await client.call("roomInfo")  # follows the repeated call
+        may_end.set()
+        (outcome,) = await asyncio.gather(call, return_exceptions=True)
+        if cut == "before its error":
+            assert (outcome.reason, outcome.data["card"]) == ("conflict", 1)
+        else:
+            assert outcome == {"payment": 1}
+            assert await client.call("app.pay") == {"payment": 2}
+
+
+async def test_a_client_that_reuses_a_short_id_makes_a_new_call():
+    app, calls = App(), []
+
+    @app.method(role="participant")
+    async def count(node, caller):
+        calls.append(caller)
+        return {"calls": len(calls)}
+
+    async with node_of(app) as node, connected_client(node.url) as client:
+        await client.call("join", room="visit", token=node.make_token("ada", "visit"))
+        assert [await client.call("app.count") for _ in range(2)] == [{"calls": 1}, {"calls": 2}]
+
+
+async def test_a_move_that_the_application_refuses_fails_and_leaves_the_participant_in_its_room():
+    app = App()
+
+    @app.on_join
+    async def admit(node, join):
+        return {"admit": join["room"] != "staff"}
+
+    async with node_of(app) as node, joined(node) as client:
+        with pytest.raises(AdminError) as refused:
+            await node.admin.move("visit", client.room.you.id, "staff")
+        assert refused.value.reason == "forbidden"
+        assert [*node.sessions.rooms] == ["visit"]
+        await node.admin.move("visit", client.room.you.id, "garden")
+        await wait_until(lambda: client.state == "joined" and client.room.id == "garden")
 
 
 async def test_the_end_of_the_node_cancels_running_handlers():

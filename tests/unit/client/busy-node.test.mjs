@@ -326,3 +326,13 @@ test("a message that a closed chat lacks after a resume is repeated once more wh
   });
   assert.deepEqual(counts, [1, 2, 2]);
 });
+
+test("a call of the application keeps its unique id when it is repeated", async (t) => {
+  const { client, sockets, answers, pass, join } = setUp(t);
+  await join();
+  const replies = [refusal("unavailable", "same", { afterMs: 100 }), { result: { payment: 1 } }, { result: { payment: 2 } }];
+  answers["app.pay"] = () => replies.shift();
+  for (const payment of [1, 2]) assert.deepEqual((await Promise.all([client.call("app.pay"), pass(1000)]))[0], { payment });
+  const [first, repeated, next] = sockets[0].requests.filter(({ method }) => method === "app.pay").map(({ id }) => id);
+  assert.ok(first.length >= 16 && first === repeated && first !== next);
+});

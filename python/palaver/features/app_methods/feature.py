@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import Any
 
-from palaver.features.app_methods.methods import AppCallRunner, AppHandler, AppMethod
+from palaver.features.app_methods.methods import AppCallRunner, AppHandler, AppMethod, RecentCalls
 from palaver.protocol.types import Role
 from palaver.signaling.feature import SignalingFeature
 from palaver.signaling.message import HandlerMethod
@@ -17,7 +17,10 @@ class AppMethods(SignalingFeature):
 
     def __init__(self, router: SignalingRouter, run: AppCallRunner) -> None:
         self._run = run
+        self._recent = RecentCalls()
         router.create_app_method = self._create
 
     def _create(self, name: str, handler: AppHandler, params: Any, role: Role, seconds: float) -> HandlerMethod:
-        return partial(AppMethod(name, handler, params=params, role=role, seconds=seconds).handle, self._run)
+        return partial(
+            AppMethod(name, handler, params=params, role=role, seconds=seconds).handle, self._run, self._recent
+        )
