@@ -702,7 +702,7 @@ class BanView(TypedDict):
 class BanResult(TypedDict):
     ban: BanView
     ended: int
-    """Number of sessions ended on this node."""
+    """Number of ended sessions, at the nodes that have answered."""
 
 
 class CloseRoomResult(TypedDict):

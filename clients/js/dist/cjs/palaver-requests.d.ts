@@ -15,12 +15,12 @@ export interface Saying extends Pick<SendMessage, "to" | "keep" | "lossy"> {
 }
 /** A request as JSON text, which may be sent more than once. */
 export interface EncodedRequest {
-    id: number;
+    id: number | string;
     method: string;
     text: string;
 }
 export interface Reply {
-    id: number;
+    id: number | string;
     result?: unknown;
     error?: WireError;
 }
@@ -34,7 +34,7 @@ export declare class PendingRequests {
      * Register a request, which the caller must send. `onResult` runs synchronously with the reply, because an event in the same batch may
      * refer to the result. Throw a TypeError for params that JSON cannot represent.
      */
-    create<Result>(method: string, params: object, timeoutMs: number, onResult: (result: any) => Result): {
+    create<Result>(method: string, params: object, timeoutMs: number, onResult: (result: any) => Result, uniqueId?: string): {
         message: EncodedRequest;
         reply: Promise<Result>;
     };

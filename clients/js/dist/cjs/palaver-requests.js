@@ -12,8 +12,8 @@ class PendingRequests {
     get messages() {
         return [...this.#pending.values()].map(({ message }) => message);
     }
-    create(method, params, timeoutMs, onResult) {
-        const id = ++this.#lastId;
+    create(method, params, timeoutMs, onResult, uniqueId = "") {
+        const id = uniqueId || ++this.#lastId;
         const message = { id, method, text: (0, palaver_text_js_1.toJson)({ jsonrpc: "2.0", id, method, params }) };
         const reply = new Promise((resolve, reject) => {
             const cancelTimeout = (0, palaver_deadline_js_1.deadline)(timeoutMs, () => {

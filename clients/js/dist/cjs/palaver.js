@@ -122,6 +122,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         return this.#leaseKeeper.call(method, params, expiresAt).finally(() => this.emit("changed", {}));
     }
     async #request(method, params, expiresAt = performance.now() + REQUEST_MS) {
+        const uniqueId = method.startsWith("app.") ? (0, palaver_requests_js_1.newId)() : "";
         for (;;) {
             if (this.state === "closed" || this.state === "idle") {
                 const cause = this.#closeError ? `the session has ended: ${this.#closeError.message}` : "not in a room";
@@ -137,7 +138,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
                         this.iceServers = result.iceServers;
                     this.emit("changed", {});
                     return result;
-                });
+                }, uniqueId);
             }
             catch (error) {
                 if (!(error instanceof palaver_errors_js_1.RequestRefused))
@@ -184,12 +185,12 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         if (this.#joinParams && this.state !== "closed")
             this.#call("leave", params, REQUEST_MS, true, () => { }).catch(() => { });
     }
-    #call(method, params, timeoutMs, send, onResult) {
+    #call(method, params, timeoutMs, send, onResult, uniqueId = "") {
         const { message, reply } = this.#requests.create(method, params, timeoutMs, (result) => {
             if (method === "sendMessage" && "id" in params && params.id)
                 this.#sentMessages.add(message.text, result);
             return onResult(result);
-        });
+        }, uniqueId);
         if (send)
             this.#send(message);
         return reply;

@@ -15,8 +15,8 @@ export class PendingRequests {
      * Register a request, which the caller must send. `onResult` runs synchronously with the reply, because an event in the same batch may
      * refer to the result. Throw a TypeError for params that JSON cannot represent.
      */
-    create(method, params, timeoutMs, onResult) {
-        const id = ++this.#lastId;
+    create(method, params, timeoutMs, onResult, uniqueId = "") {
+        const id = uniqueId || ++this.#lastId;
         const message = { id, method, text: toJson({ jsonrpc: "2.0", id, method, params }) };
         const reply = new Promise((resolve, reject) => {
             const cancelTimeout = deadline(timeoutMs, () => {

@@ -170,6 +170,7 @@ export class Palaver extends Emitter {
         return this.#leaseKeeper.call(method, params, expiresAt).finally(() => this.emit("changed", {}));
     }
     async #request(method, params, expiresAt = performance.now() + REQUEST_MS) {
+        const uniqueId = method.startsWith("app.") ? newId() : ""; // by which the node recognizes a repetition
         for (;;) {
             if (this.state === "closed" || this.state === "idle") {
                 const cause = this.#closeError ? `the session has ended: ${this.#closeError.message}` : "not in a room";
@@ -185,7 +186,7 @@ export class Palaver extends Emitter {
                         this.iceServers = result.iceServers;
                     this.emit("changed", {});
                     return result;
-                });
+                }, uniqueId);
             }
             catch (error) {
                 if (!(error instanceof RequestRefused))
@@ -251,12 +252,12 @@ export class Palaver extends Emitter {
             this.#call("leave", params, REQUEST_MS, true, () => { }).catch(() => { });
     }
     // ---- requests
-    #call(method, params, timeoutMs, send, onResult) {
+    #call(method, params, timeoutMs, send, onResult, uniqueId = "") {
         const { message, reply } = this.#requests.create(method, params, timeoutMs, (result) => {
             if (method === "sendMessage" && "id" in params && params.id)
                 this.#sentMessages.add(message.text, result);
             return onResult(result);
-        });
+        }, uniqueId);
         if (send)
             this.#send(message);
         return reply;
