@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import asyncio
+from collections import OrderedDict
 from collections.abc import Awaitable, Callable
 from contextvars import copy_context
 from types import TracebackType
-from typing import Final, TypeVar
+from typing import Any, Final, TypeVar
 
-from palaver.features.app_methods.methods import AppCallTimeout
+import msgspec
+
+from palaver.features.app_methods.methods import AppCall, AppCallTimeout, CallKey
 from palaver.observe.logs import current_traceparent, trace_context
-from palaver.protocol.errors import NodeBusyError
+from palaver.protocol.errors import AppMethodError, NodeBusyError, ProtocolError
 from palaver.signaling.media import BUSY_RETRY_MS
 from palaver.tasks import TaskSet
 
@@ -20,6 +23,10 @@ MAX_RUNNING_CALLS: Final = 1_000
 """Maximum number of handlers that run at once, including those that have been cancelled but have not ended yet."""
 CLOSE_SECONDS: Final = 1.0
 """Time for which a stopping node waits for the cleanup of cancelled handlers, in seconds."""
+MAX_OUTCOME_BYTES: Final = 16 << 20
+"""Maximum memory for the outcomes that a node remembers for repeated calls, in bytes."""
+OUTCOME_OVERHEAD_BYTES: Final = 400
+"""Memory that a remembered outcome needs besides its JSON, in bytes."""
 
 
 class AppCalls:
@@ -56,6 +63,46 @@ class AppCalls:
             task.cancel()
         if self._running:
             await asyncio.wait(self._running, timeout=CLOSE_SECONDS)
+
+
+class RecentCalls:
+    """Running calls and latest outcomes of a node, so that a request which a client repeats after a resume runs only once."""
+
+    def __init__(self) -> None:
+        self._running: dict[CallKey, asyncio.Event] = {}
+        self._outcomes: OrderedDict[CallKey, bytes] = OrderedDict()
+        """JSON objects with a `result` or an `error`, oldest first."""
+        self._size = 0
+
+    async def run_once(self, key: CallKey, call: AppCall) -> dict[str, Any]:
+        """Return the result of the first call with this key, or raise its error. An error that asks for a retry is forgotten."""
+        while (running := self._running.get(key)) is not None:
+            await running.wait()
+        if key in self._outcomes:
+            outcome = msgspec.json.decode(self._outcomes[key])
+            if "error" in outcome:
+                refusal = AppMethodError(outcome["error"]["data"]["reason"], outcome["error"]["message"])
+                refusal.extra = outcome["error"]["data"]
+                raise refusal
+            return dict(outcome["result"])
+        self._running[key] = asyncio.Event()
+        try:
+            result = await call()
+        except Exception as error:
+            known = error if isinstance(error, ProtocolError) else ProtocolError("internal")
+            if known.after_ms is None:
+                self._remember(key, error=known.body())
+            raise
+        finally:
+            self._running.pop(key).set()
+        self._remember(key, result=result)
+        return result
+
+    def _remember(self, key: CallKey, **outcome: object) -> None:
+        encoded = self._outcomes[key] = msgspec.json.encode(outcome)
+        self._size += len(encoded) + OUTCOME_OVERHEAD_BYTES
+        while self._size > MAX_OUTCOME_BYTES:
+            self._size -= len(self._outcomes.popitem(last=False)[1]) + OUTCOME_OVERHEAD_BYTES
 
 
 def _traceback_of(coroutine: object) -> TracebackType | None:

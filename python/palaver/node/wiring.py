@@ -33,7 +33,7 @@ from palaver.node.address_watcher import AddressWatcher
 from palaver.node.admin import create_admin
 from palaver.node.admin_nodes import LinkedClusterAdminClient
 from palaver.node.agents import AgentDispatcher
-from palaver.node.app_calls import AppCalls
+from palaver.node.app_calls import AppCalls, RecentCalls
 from palaver.node.cluster_rooms import RoomRouterDriver
 from palaver.node.disk_watch import DiskWatch
 from palaver.node.drain import NodeDrain
@@ -280,7 +280,9 @@ class NodeComponents(NodeParts):
                 lambda: rooms is None or rooms.forwarding.may_read(),
             ),
         )
-        register_features(plane, None if rooms is None else rooms.forwarding, self.app_calls.run)
+        register_features(
+            plane, None if rooms is None else rooms.forwarding, self.app_calls.run, RecentCalls().run_once
+        )
         self.key_sets = KeySets(settings.auth, plane.verifier.set_published_keys)
         plane.auth.refetch_keys = self.key_sets.refresh_for_unknown_key
         if self.is_restart:

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import asyncio
 import logging
 import math
 import re
-from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from dataclasses import dataclass, field
 from functools import partial
@@ -35,10 +33,6 @@ MAX_CALLS_PER_CLIENT: Final = 32
 """Maximum number of waiting requests with which a client may start another call, which is the size of a batch."""
 MIN_UNIQUE_ID: Final = 16
 """Length from which a request's string id counts as unique, in characters. Clients may reuse shorter ids for new calls."""
-MAX_OUTCOME_BYTES: Final = 16 << 20
-"""Maximum memory for the outcomes that a node remembers for repeated calls, in bytes."""
-OUTCOME_OVERHEAD_BYTES: Final = 400
-"""Memory that a remembered outcome needs besides its JSON, in bytes."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -72,46 +66,13 @@ async def run_without_limits(handler: Callable[[], Awaitable[object]], seconds: 
 
 CallKey = tuple[str, str, str, str, int]
 """Room, peer id, method, request id and hash of the params of a call."""
+AppCall = Callable[[], Coroutine[Any, Any, dict[str, Any]]]
+OnceRunner = Callable[[CallKey, AppCall], Coroutine[Any, Any, dict[str, Any]]]
+"""Function that runs a call, or gives the outcome of an earlier call with the same key."""
 
 
-class RecentCalls:
-    """Running calls and latest outcomes of a node, so that a request which a client repeats after a resume runs only once."""
-
-    def __init__(self) -> None:
-        self._running: dict[CallKey, asyncio.Event] = {}
-        self._outcomes: OrderedDict[CallKey, bytes] = OrderedDict()
-        """JSON objects with a `result` or an `error`, oldest first."""
-        self._size = 0
-
-    async def run_once(self, key: CallKey, call: Callable[[], Awaitable[dict[str, Any]]]) -> dict[str, Any]:
-        """Return the result of the first call with this key, or raise its error. An error that asks for a retry is forgotten."""
-        while (running := self._running.get(key)) is not None:
-            await running.wait()
-        if key in self._outcomes:
-            outcome = msgspec.json.decode(self._outcomes[key])
-            if "error" in outcome:
-                refusal = AppMethodError(outcome["error"]["data"]["reason"], outcome["error"]["message"])
-                refusal.extra = outcome["error"]["data"]
-                raise refusal
-            return dict(outcome["result"])
-        self._running[key] = asyncio.Event()
-        try:
-            result = await call()
-        except Exception as error:
-            known = error if isinstance(error, ProtocolError) else ProtocolError("internal")
-            if known.after_ms is None:
-                self._remember(key, error=known.body())
-            raise
-        finally:
-            self._running.pop(key).set()
-        self._remember(key, result=result)
-        return result
-
-    def _remember(self, key: CallKey, **outcome: object) -> None:
-        encoded = self._outcomes[key] = msgspec.json.encode(outcome)
-        self._size += len(encoded) + OUTCOME_OVERHEAD_BYTES
-        while self._size > MAX_OUTCOME_BYTES:
-            self._size -= len(self._outcomes.popitem(last=False)[1]) + OUTCOME_OVERHEAD_BYTES
+async def run_always(key: CallKey, call: AppCall) -> dict[str, Any]:
+    return await call()
 
 
 class AppMethod:
@@ -125,7 +86,7 @@ class AppMethod:
         self._role = role
         self._seconds = seconds
 
-    def handle(self, run: AppCallRunner, recent: RecentCalls, message: Message, _: object) -> Coroutine[Any, Any, Any]:
+    def handle(self, run: AppCallRunner, run_once: OnceRunner, message: Message, _: object) -> Coroutine[Any, Any, Any]:
         """Check a request and return the coroutine that handles it. Raise ProtocolError without calling the application."""
         room, participant = message.room_and_participant
         if participant.rank < RANK[self._role]:
@@ -152,7 +113,7 @@ class AppMethod:
         call = partial(self._call, run, partial(self._handler, caller, params))
         if not isinstance(message.id, str) or len(message.id) < MIN_UNIQUE_ID:
             return call()
-        return recent.run_once((room.id, participant.peer, self.name, message.id, hash(bytes(message.raw))), call)
+        return run_once((room.id, participant.peer, self.name, message.id, hash(bytes(message.raw))), call)
 
     def _decode_params(self, message: Message) -> Any:
         if len(memoryview(message.raw)) > MAX_PARAMS_BYTES:
