@@ -153,7 +153,7 @@ class ClusterRoomDirectory(SingleNodeRoomDirectory):
 
     def may_be_elsewhere(self) -> bool:
         router = self._forwarding.router
-        return router is not None and router.has_recent_loss
+        return router is not None and (router.has_recent_loss or bool(router.rooms.partition_merger.waiting))
 
     def nodes(self, host: str) -> Sequence[str]:
         urls = self._forwarding.failover_urls()

@@ -7,7 +7,8 @@ import re
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from hashlib import blake2b
-from itertools import takewhile
+from itertools import islice, takewhile
+from operator import attrgetter
 from typing import Final, NamedTuple
 
 import msgspec
@@ -376,6 +377,17 @@ class Invitations:
             raise ProtocolError("invitation_over", _END_MESSAGES[reason], why=reason)
         return guest not in invitation.guests and self._needs_approval(invitation)
 
+    def check_admitted(self, claims: Claims, joined_at: float) -> None:
+        """Raise ProtocolError invitation_over if a guest could only join because a partition hid a revocation or other guests."""
+        invitation = self._find(claims.invitation) if claims.invitation else None
+        if invitation is None:
+            return
+        if invitation.record.revoked:
+            if joined_at > (invitation.until or 0.0):  # the time of the revocation
+                raise ProtocolError("invitation_over", _END_MESSAGES["revoked"], why="revoked")
+        elif invitation.used == invitation.record.uses and claims.identity[-GUEST_LETTERS:] not in invitation.guests:
+            raise ProtocolError("invitation_over", _END_MESSAGES["used"], why="used")
+
     def delays_join(self, claims: Claims) -> bool:
         """Return whether `count_guest` has to wait for the disk."""
         invitation = self._find(claims.invitation) if claims.invitation and self.writes.writer else None
@@ -456,8 +468,10 @@ class Invitations:
         return None if entry is None or entry.gone or id.endswith(GUESTS_SUFFIX) else self._with_guests(entry)
 
     def _with_guests(self, entry: VersionedEntry) -> InvitationWithGuests:
-        guests = {guest for admitted in self._guest_entries(entry.id) for guest in admitted.body.decode().split()}
-        return InvitationWithGuests(entry.id, _decode_record(entry.body), entry.until, frozenset(guests))
+        """Return an invitation with its guests. If both sides of a partition have used it up, the later guests do not count."""
+        record, lists = _decode_record(entry.body), sorted(self._guest_entries(entry.id), key=attrgetter("version"))
+        guests = dict.fromkeys(guest for admitted in lists for guest in admitted.body.decode().split())
+        return InvitationWithGuests(entry.id, record, entry.until, frozenset(islice(guests, record.uses)))
 
     def _guest_entries(self, id: str) -> Iterator[VersionedEntry]:
         """Return the guest lists of an invitation from all nodes."""

@@ -19,7 +19,7 @@ from palaver.rooms.parts import RoomCopy
 from palaver.rooms.rights import OWNER_ENABLED_SOURCES, RANK
 from palaver.rooms.room import Room
 from palaver.rooms.room_timers import ParticipantUpdateThrottle
-from palaver.rooms.rule_values import LOCK, Values
+from palaver.rooms.rule_values import LOCK, MAX_PEERS, Values
 from palaver.rooms.rules.kinds import with_attribute
 from palaver.rooms.rules.room_rules import RoomRules, RuleChanges
 from palaver.rooms.session import SignalingSession
@@ -68,6 +68,8 @@ class RuleEnforcer:
         self.effects = dict(EFFECTS)
         """Effects by kind of rule. A feature may add the effect of its own kind."""
         self.on_changed: Callable[[Room, Values], None] = lambda room, values: None
+        self.on_lock_merged: Callable[[Room], object] = lambda room: None
+        """Called when a room with participants is about to get a decision about its lock from elsewhere."""
 
     def create(self, now: float) -> RoomRules:
         """Return empty rules whose clock starts at the Unix time. `now` is the monotonic time."""
@@ -84,6 +86,11 @@ class RuleEnforcer:
         room.rules.is_ordered = self._host.settings.rooms.partition == "refuse"  # the setting can be reloaded
         profile = None if participant is None else participant.decisions or {}
         changes = room.rules.compare(theirs, profile, has_participants=remote is not None)
+        for key in (LOCK, MAX_PEERS) if room.participants else ():
+            if key in changes.registers and changes.registers[key] != (before := room.rules.table.get(key, ())):
+                room.rules.checked.setdefault(key, before)
+                if key == LOCK:
+                    self.on_lock_merged(room)
         self.enforce(room, changes, EXTERNAL_ACTOR, participant, remote)
         for author, decision in changes.overruled if self._is_open(room) else ():
             by = WebhookActor(author, OPERATOR if author == OPERATOR else room.peer_of.get(author, ""))

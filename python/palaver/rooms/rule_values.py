@@ -16,6 +16,7 @@ from palaver.rooms.decisions import Key, Register, Table
 from palaver.rooms.standings import RETURN_SECONDS, Standings
 
 LOCK: Final[Key] = "lock", "", ""
+MAX_PEERS: Final[Key] = "option", "", "maxPeers"
 PLAN: Final[Key] = "plan", "", ""
 RECORDING: Final[Key] = "recording", "", ""
 OPTION_KEYS: Final = {"maxPeers": "max_peers", "listedPeers": "listed_peers", "chat": "chat"}

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from palaver.features.leases.feature import Leases
 from palaver.links.port import CallSoon, NodeIncarnation
+from palaver.rooms.room import Room
 from palaver.rooms.term_history import KEEPS_NUMBERS, has_final_gap
 from palaver.sharing import placement, wire
 from palaver.sharing.clients.remote_clients import RemoteClients
@@ -18,10 +19,12 @@ from palaver.sharing.media.media_nodes import MediaNodes
 from palaver.sharing.owner_requests import OwnerRequestForwarder
 from palaver.sharing.ownership import Ownership
 from palaver.sharing.replica.continuation import continue_room, merge_copy
+from palaver.sharing.replica.newcomers import schedule_lock_check
 from palaver.sharing.replica.replica_sender import ReplicaSender, is_large
 from palaver.sharing.replica.replica_store import Replica, with_gap
 from palaver.sharing.replica.snapshot import Snapshot, take_snapshot
 from palaver.sharing.takeover import (
+    MinorityGate,
     Offer,
     OrphanedReplicas,
     PartitionMerger,
@@ -63,6 +66,8 @@ class LocalRooms:
         self.replicas.on_discard = self.partition_merger.salvage
         self.continue_room = partial(continue_room, self.plane)
         self.plane.sessions.close_listeners.append(self.partition_merger.room_closed)
+        self.minority_gate = MinorityGate(self.plane.sessions)
+        self.plane.sessions.rules.on_lock_merged = partial(schedule_lock_check, self.plane)
         self.takeovers = TakeoverLog(ownership.later)
         self.replicates_to_siblings = True
         """Whether workers of the same supervisor may be successors. Applies from the next change of members or weights."""
@@ -323,6 +328,10 @@ class LocalRooms:
         sessions.deliver_all()
 
     def set_members(self, members: frozenset[NodeIncarnation], weights: dict[str, int], is_settled: bool) -> None:
+        # Neither of two machines can tell whether the other still runs, so the survivor must admit everybody.
+        majority = self.majority
+        is_outvoted = majority.is_minority and not majority.consensus.has_majority
+        self.minority_gate.set_active(is_outvoted and len(majority.voter_names) > 2)
         self.ownership.set_members(members, weights, is_settled, self.needs_majority and self.majority.is_minority)
         self.replica_sender.set_members(members, self._successor_candidates())
         if self.ownership.is_cut_off:

@@ -264,6 +264,7 @@ class RoomRouter:
             self._resume_writing()
         self.bans.tick()
         self.room_setup.tick()
+        self.rooms.partition_merger.merge_waiting()
         self.links.search_relays(self.roster.missing)
 
     def _announce_media_load(self) -> None:
@@ -494,12 +495,18 @@ class RoomRouter:
             wire.ForwardedApiReply: self.owner_requests.handle_reply,
             wire.BanChecksums: self.bans.handle_sums,
             wire.BanRecordsRequest: self.bans.send_missing,
-            wire.BanRecords: self.bans.handle_records,
+            wire.BanRecords: partial(self._handle_records, self.bans.handle_records),
             wire.RoomSetupChecksums: self.room_setup.compare_sums,
             wire.RoomSetupRecordsRequest: self.room_setup.send_missing,
-            wire.RoomSetupRecords: self.room_setup.handle_records,
+            wire.RoomSetupRecords: partial(self._handle_records, self.room_setup.handle_records),
             **dict.fromkeys(get_args(wire.ReplicaUpdate), self.replicas.apply),
         }
+
+    def _handle_records(
+        self, handle: Callable[[NodeIncarnation, Any], None], member: NodeIncarnation, records: wire.Message
+    ) -> None:
+        handle(member, records)
+        self.rooms.partition_merger.merge_waiting()
 
     def _attach_client(self, member: NodeIncarnation, message: wire.ClientAttached) -> None:
         if not self.ownership.owns(message.room):
@@ -602,6 +609,9 @@ class DeferredRoomRouter:
     def check_former_home(self, room: str, client: object) -> None:
         if self.router is not None and isinstance(client, RemoteClient):
             self.router.replica_sender.replace_if_silent(room, client.home)
+
+    def is_closed_to(self, room: str, identity: str) -> bool:
+        return self.router is not None and self.router.rooms.minority_gate.refuses(room, identity)
 
     def has_successor(self, room: str) -> bool:
         router = self.router

@@ -1,4 +1,4 @@
-"""Aftermath of a change of owner: cleaning up orphaned replicas, merging rooms after a partition, and logging the takeover."""
+"""Aftermath of a change of owner: orphaned replicas, joins during a partition, the merge after one, and the log of takeovers."""
 
 from __future__ import annotations
 
@@ -15,7 +15,11 @@ from msgspec.structs import replace
 
 from palaver.links.port import NO_OWNER, CallLater, Links, NodeIncarnation
 from palaver.rooms.decisions import is_decided
+from palaver.rooms.observer import LeaveReason
+from palaver.rooms.participant import Participant
+from palaver.rooms.reserved import REGISTRY
 from palaver.rooms.room import Room
+from palaver.rooms.session_manager import SessionManager
 from palaver.sharing import wire
 from palaver.sharing.owner_requests import OwnerRequestForwarder
 from palaver.sharing.ownership import Ownership
@@ -139,6 +143,51 @@ MAX_PARKED: Final = 1000
 """Maximum number of closed rooms whose decisions wait for the end of a partition. The oldest are dropped first."""
 
 
+class MinorityGate:
+    """Refusal of newcomers to the calls from before a partition, whose locks, bans and limits the majority may have changed."""
+
+    def __init__(self, sessions: SessionManager) -> None:
+        self._sessions = sessions
+        self._cut_epoch = 0
+        """Highest epoch of the rooms that had opened when this node lost the majority. 0 while the gate is not active."""
+        self._former_seats: set[tuple[str, str]] = set()
+        """Room and identity of each participant who has left such a call since, and may return."""
+        self._elsewhere_until: dict[str, float] = {}
+        """Times until which calls count as running even if they close here, because a participant may be on the other side."""
+        sessions.leave_listeners.append(self._on_leave)
+
+    def set_active(self, is_active: bool) -> None:
+        if not is_active:
+            self._cut_epoch, self._former_seats, self._elsewhere_until = 0, set(), {}
+        elif not self._cut_epoch:
+            self._sessions.raise_epoch(int(self._sessions.wall() * 1e6))
+            self._cut_epoch = self._sessions.epoch
+
+    def refuses(self, room: str, identity: str) -> bool:
+        """Return whether an identity that has no seat must stay out of a room."""
+        if not (self._cut_epoch and self._was_running(room)) or (room, identity) in self._former_seats:
+            return False
+        rules = self._sessions.rules_at(room)
+        return identity not in rules.returning and not rules.standings.admits(identity, self._sessions.wall())
+
+    def _was_running(self, name: str) -> bool:
+        room = self._sessions.rooms.get(name)
+        is_old = room is not None and room.log.epoch <= self._cut_epoch
+        return not name.startswith(REGISTRY) and (is_old or self._sessions.now() < self._elsewhere_until.get(name, 0.0))
+
+    def _on_leave(self, room: Room, participant: Participant, reason: LeaveReason) -> None:
+        if not (self._cut_epoch and self._was_running(room.id)):
+            return
+        if reason == "timeout":
+            self._elsewhere_until.setdefault(room.id, self._sessions.now() + PARKED_SECONDS)
+        elif reason == "closed":
+            self._elsewhere_until.pop(room.id, None)
+        if reason == "kicked":
+            self._former_seats.discard((room.id, participant.identity))
+        else:
+            self._former_seats.add((room.id, participant.identity))
+
+
 class Offer(NamedTuple):
     """Copy of a room that is on its way to the room's owner."""
 
@@ -167,6 +216,9 @@ class PartitionMerger:
         self._numbers = count(1)
         self._parked: deque[Offer] = deque(maxlen=MAX_PARKED)
         """Decisions of rooms that may still be open on another side of a partition."""
+        self.waiting: list[Offer] = []
+        """Copies of this node's rooms that wait for the other side's bans and invitations, without which a merge could deliver
+        messages to somebody who is excluded."""
 
     def send(self, owner: NodeIncarnation, offer: Offer) -> None:
         number = next(self._numbers)
@@ -234,6 +286,13 @@ class PartitionMerger:
         while self._parked:
             self.ownership.later(OFFER_DELAY_SECONDS, partial(self._deliver, self._parked.popleft()))
 
+    def merge_waiting(self) -> None:
+        """Continue the merges that have waited for records. The caller must call this whenever records may have become complete."""
+        if self.waiting and self.ownership.roster.is_in_sync():
+            waiting, self.waiting = self.waiting, []
+            for offer in waiting:
+                self._deliver(offer)
+
     def _deliver(self, offer: Offer) -> None:
         snapshot = offer.snapshot
         self.ownership.find(snapshot.room.id, partial(self._owner_found, offer), is_wanted=not snapshot.last_epoch)
@@ -241,6 +300,8 @@ class PartitionMerger:
     def _owner_found(self, offer: Offer, owner: NodeIncarnation | None) -> None:
         if owner is None:
             self.ownership.later(OFFER_DELAY_SECONDS, partial(self._deliver, offer))
+        elif owner == self.links.me and not self.ownership.roster.is_in_sync():
+            self.waiting.append(offer)
         elif owner == self.links.me:
             self.merge(*offer)
         elif owner == NO_OWNER:

@@ -113,12 +113,15 @@ class RoomRules(RuleViews):
     a closed one. `now` is in seconds since the Unix epoch.
     """
 
-    __slots__ = ("_clock", "_trim_above", "clock_base", "revision", "term")
+    __slots__ = ("_clock", "_trim_above", "checked", "clock_base", "revision", "term")
 
     def __init__(self, clock: Callable[[], float], clock_base: float, *, is_ordered: bool) -> None:
         super().__init__(is_ordered)
         self._clock = clock
         self._trim_above = KEPT_DELETED_KEYS
+        self.checked: Table = {}
+        """Lock and `maxPeers` with which the participants have entered, where a merge has changed them since. A stored record
+        can arrive before the copy of the room that tells who was a newcomer."""
         self.revision = 0
         """Number of changes at this node."""
         self.term = 0
@@ -170,6 +173,8 @@ class RoomRules(RuleViews):
     def commit(self, changes: RuleChanges) -> None:
         """Enter changes into their table. The caller must then pass their values to `update_views`."""
         changes.table.update(changes.registers)
+        if self.checked and not changes.is_merge:
+            self.checked = {key: register for key, register in self.checked.items() if key not in changes.registers}
         self.revision += 1
 
     def apply(self, changes: RuleChanges) -> None:

@@ -12,6 +12,7 @@ from palaver.rooms.room import Room
 from palaver.rooms.session import SignalingSession
 from palaver.rooms.turns import Steps, in_steps
 from palaver.sharing.replica.merge import merge_decisions, merge_rooms
+from palaver.sharing.replica.newcomers import expel_excluded
 from palaver.sharing.replica.snapshot import ParticipantRecord, Snapshot, restore_in_steps
 from palaver.signaling.media import mark_transports_failed
 from palaver.signaling.plane import SignalingPlane
@@ -101,7 +102,10 @@ def merge_copy(plane: SignalingPlane, remote: Snapshot, clock_offset: float) -> 
 
     def steps() -> Steps:
         if not remote.last_epoch:
-            for _ in merge_rooms(room, remote, plane.sessions, clock_offset, may_stay, on_adopted, lose_media):
+            expulsions = expel_excluded(plane, room, remote, clock_offset)
+            for _ in merge_rooms(
+                room, remote, plane.sessions, clock_offset, expulsions, may_stay, on_adopted, lose_media
+            ):
                 plane.sessions.deliver_all()
                 yield
         elif room.log.epoch <= remote.last_epoch:

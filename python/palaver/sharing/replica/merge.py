@@ -60,15 +60,17 @@ def merge_rooms(
     remote: Snapshot,
     manager: SessionManager,
     clock_offset: float,
+    expulsions: Steps,
     may_stay: Callable[[ParticipantRecord], bool],
     on_adopted: Callable[[Participant], None],
     lose_media: Callable[[Participant], None],
 ) -> Steps:
     """Merge the snapshot `remote` from the other side of a partition into `room`, in steps.
 
-    `clock_offset` is the local clock minus the snapshot's, in seconds. `may_stay` returns False for a remote participant whom
-    this side has banned. `on_adopted` is called for each participant taken from the snapshot, and `lose_media` for those of them
-    whose media differ between the copies. Size limits do not apply, so that nobody has to leave.
+    `clock_offset` is the local clock minus the snapshot's, in seconds. `expulsions` removes the excluded newcomers of both
+    copies, before anybody gets anything of the other copy. `may_stay` returns False for a remote participant who is banned.
+    `on_adopted` is called for each participant taken from the snapshot, and `lose_media` for those of them whose media differ
+    between the copies. The node's size limits do not apply.
     """
     common_seq = last_common_seq(room.term_history, remote.room.term_history)
     merger = _RoomMerger(room, manager, RoomRestorer(room, manager, clock_offset), common_seq, _sent_messages(room))
@@ -77,6 +79,7 @@ def merge_rooms(
     incarnation = remote.room.incarnation
     if incarnation is not None and incarnation.sid == room.incarnation.sid and incarnation.seq > room.incarnation.seq:
         room.incarnation.seq = manager.event_ids.skip(room.log.epoch, incarnation.seq)
+    yield from expulsions
     absent = room.departed.decisions
     copy = _copy_of(remote, clock_offset)
     for part in manager.features.parts_in(room, remote.room):
@@ -108,6 +111,7 @@ def merge_rooms(
     remaining = partial(filter, lambda entry: entry[0].session.room is room, adopted)
     yield from in_steps(remote.participants, adopt)
     merge_decisions(room, remote, manager, clock_offset)
+    room.rules.checked = {}
     merger.restore_producers([*remaining()])
     yield from in_steps(remaining(), lambda entry: merger.restore_consumers(*entry))
     yield from in_steps([*known_tracks], check_tracks)

@@ -313,6 +313,8 @@ class DecisionsRecord(Record, frozen=True):
     table: Table
     of_absent: dict[str, Table] = {}
     """Decisions about participants whom the snapshot lacks, by peer id. Only used to merge rooms."""
+    checked: Table = {}
+    """`RoomRules.checked`. Only used to merge rooms."""
 
 
 class Snapshot(Record, frozen=True):
@@ -376,7 +378,7 @@ def take_snapshot(room: Room) -> Snapshot:
         room.departed.reasons,
         room.messages.retained.messages,
         undelivered_events={},
-        decisions=DecisionsRecord(room.rules.clock_base, room.rules.table, room.departed.decisions),
+        decisions=DecisionsRecord(room.rules.clock_base, room.rules.table, room.departed.decisions, room.rules.checked),
         message_seqs=room.messages.retained.seqs,
     )
 

@@ -411,7 +411,7 @@ class SessionHandler:
     def _check_room_access(self, message: Message, request: JoinRequest, rules: RuleViews) -> None:
         """Raise ProtocolError not_found, room_not_open, room_over, invitation_over or room_locked if the client may not enter.
 
-        Moderators are notified of a client that has to wait for approval.
+        A node without a majority may raise unavailable. Moderators are notified of a client that has to wait for approval.
         """
         room, claims = self.sessions.rooms.get(request.room), request.claims
         lock = self._find_lock(claims, request.room, rules)
@@ -431,7 +431,11 @@ class SessionHandler:
         self.check_opening_hours(name)
         self.check_creation(claims, name)
         needs_approval = bool(claims.invitation) and self.auth.invitations.check(claims)
-        return decide_entry(claims, rules, None, self.wall(), needs_approval=needs_approval).lock
+        lock = decide_entry(claims, rules, None, self.wall(), needs_approval=needs_approval).lock
+        if lock is None and self.forwarding is not None and self.forwarding.is_closed_to(name, claims.identity):
+            reason = "this node is cut off from most of its cluster, and admits no newcomers to a running call"
+            raise ProtocolError("unavailable", reason, after_ms=RETRY_ELSEWHERE_MS, retry="elsewhere")
+        return lock
 
     def _authenticate_while_waiting(self, message: Message, claims: Claims) -> None:
         """Authenticate a client that waits for approval or admission, so that its connection stays open."""
