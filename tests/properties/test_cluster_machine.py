@@ -10,15 +10,18 @@ from __future__ import annotations
 import contextlib
 import random
 from collections import Counter
+from itertools import permutations
 
 import pytest
 
 from harness.simulation.nodes import Cluster, ConnectionBroken, WaitingClient
 from harness.simulation.plane import Client, Refusal, Stage
 from harness.suite.suites import seeds
-from palaver.rooms.rights import RANK
+from palaver.rooms.rights import RANK, is_moderator
+from palaver.rooms.rule_values import LOCK
 from palaver.rooms.turns import SHARE_SECONDS
 from palaver.settings import Settings
+from palaver.sharing.replica.newcomers import LOCKED
 from palaver.signaling.plane import NodePressure, SignalingPlane
 from properties.test_plane_machine import CAP, IDENTITIES, ROLES, Plane, View
 from unit.sharing.test_replica_slices import slice_every_room
@@ -98,6 +101,10 @@ class Nodes(Plane):
         """The node by which the two others reach each other."""
         self.is_parted = False
         """Whether there are two sides, each of which may have opened the room anew."""
+        self.call_before_cut: tuple[int, set[str]] = 0, set()
+        """Epoch of the room before the last cut, and the identities that had a seat or a right to return."""
+        self.excluded: set[str] = set()
+        """Newcomers of one side of a partition whom the other side has locked out."""
 
     def make_stage(self, settings: Settings) -> Stage:
         return Moving(settings, self.seed)
@@ -167,6 +174,9 @@ class Nodes(Plane):
         one, *others = self.chance.sample(NAMES, len(NAMES))
         how = self.chance.choice(["part", "flap", "link", "stop"])
         self.seen[how] += 1
+        room = self.stage.plane.sessions.rooms.get("room")
+        known = set() if room is None else {*room.peer_of, *room.returning, *room.standings.by_identity}
+        self.call_before_cut = 0 if room is None else room.log.epoch, known
         if how == "stop":
             self.stage.stop(one)
         elif how == "link":
@@ -189,6 +199,9 @@ class Nodes(Plane):
         self.stage.advance(3.0)
         room = self.stage.plane.sessions.rooms.get("room")
         self.above = 0 if room is None else len(room.participants)
+        assert room is None or self.excluded.isdisjoint(room.peer_of), "nobody stays who was excluded"
+        self.seen["excluded"] += len(self.excluded)
+        self.excluded = set()
         self.look_for_the_lost(began if how == "stop" else None)
         self.everybody_comes_back()
         for client in self.clients.values():  # so that each is known to have its snapshot
@@ -219,7 +232,37 @@ class Nodes(Plane):
             all_clients |= self.clients
             all_lost |= self.lost
         self.clients, self.lost = all_clients, all_lost
+        self.excluded = self.find_excluded()
         self.people, self.stage.side, self.is_parted = [*IDENTITIES], [*NAMES], False
+
+    def find_excluded(self) -> set[str]:
+        """Return the newcomers of an unlocked copy of the room who are unknown to a locked copy, and no moderators."""
+        rooms = [room for node in self.stage.nodes.values() if (room := node.plane.sessions.rooms.get("room"))]
+        epoch, known = self.call_before_cut
+        return {
+            identity
+            for unlocked, locked in permutations(rooms, 2)
+            if locked.lock is not None and LOCK not in unlocked.rules.table and locked.log.epoch == epoch
+            for identity in unlocked.peer_of.keys()
+            - known
+            - locked.peer_of.keys()
+            - locked.standings.by_identity.keys()
+            if not is_moderator(ROLES[identity])
+        }
+
+    def join(self, identity: str) -> None:
+        super().join(identity)
+        room, (epoch, known) = self.stage.plane.sessions.rooms.get("room"), self.call_before_cut
+        if self.is_parted and len(self.stage.side) == 1 and room is not None and room.log.epoch == epoch:
+            assert identity in known or identity not in room.peer_of, "a minority admits no newcomer to a running call"
+
+    def check_refusal(self, identity: str, refused: Refusal) -> None:
+        if refused.reason != "unavailable":
+            super().check_refusal(identity, refused)
+            return
+        assert self.is_parted
+        assert not self.door(identity)[0], "whoever has a seat comes in"
+        self.seen["sent elsewhere"] += 1
 
     def everybody_comes_back(self) -> None:
         """Whoever has lost a socket, and their seat not yet, is resumed."""
@@ -234,7 +277,7 @@ class Nodes(Plane):
                     continue  # the seat is at the other side, which a client would ask next
                 # A node that has lost a machine cannot tell whether a seat is over, or lives on where it does not reach.
                 assert refused.reason in ("not_found", "session_ended") or (is_over and refused.reason == "unavailable")
-                assert is_over or self.is_parted, "its time is not over"
+                assert is_over or self.is_parted or LOCKED in str(refused), "its time is not over"
                 del self.lost[identity]
                 continue
             del self.lost[identity]
@@ -247,7 +290,9 @@ class Nodes(Plane):
 
     def look_for_the_lost(self, since: float | None = None) -> None:
         for identity, client in [*self.clients.items()]:
-            if client.closed is not None:
+            if client.closed == (4502, LOCKED):
+                del self.clients[identity]
+            elif client.closed is not None:
                 assert client.closed[0] in (1006, 4010), client.closed
                 self._settle(identity)
                 self.lost[identity] = self.clients.pop(identity)

@@ -12,7 +12,7 @@ from itertools import permutations
 import pytest
 
 from harness.histories.history_excuses import describe_excuses
-from harness.histories.history_faults import FAULTS
+from harness.histories.history_faults import FAULTS, INTRUSION
 from harness.histories.history_judge import judge
 from harness.histories.history_testbed import Scenario
 from harness.histories.simulated_histories import SimulatedTestbed, scenario_of, simulate
@@ -36,7 +36,7 @@ def test_no_history_has_a_violation(seeds: range) -> None:
 
 def test_the_quick_seeds_cover_every_fault_and_cluster() -> None:
     scenarios = [*map(scenario_of, QUICK_SEEDS)]
-    assert {fault for scenario in scenarios for fault in scenario.faults} == {*FAULTS}
+    assert {fault for scenario in scenarios for fault in scenario.faults} == {*FAULTS, INTRUSION}
     assert len({(scenario.machines, scenario.partition) for scenario in scenarios}) == 8
     assert any(scenario.has_workers for scenario in scenarios)
 

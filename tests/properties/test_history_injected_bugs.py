@@ -98,6 +98,13 @@ BUGS = {
         violation="lost message",
         fault="split_brain",
     ),
+    "a merge expels nobody": Bug(
+        target="palaver.sharing.replica.continuation.expel_excluded",
+        replacement=lambda *arguments: iter(()),
+        violation="intruder",
+        fault="intrude",
+        machines=2,
+    ),
     "senders repeat no messages": Bug(
         target="palaver.client.message_order.SentMessages.add",
         replacement=do_nothing,

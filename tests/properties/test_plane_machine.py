@@ -108,15 +108,18 @@ class Plane(RuleBasedStateMachine):
         try:
             reply = client.join(token=self.stage.token(identity, role=ROLES[identity]))
         except Refusal as refused:
-            seated, full, locked = self.door(identity)  # which a refusal has not changed
-            assert refused.reason == ("room_locked" if locked else "room_full")
-            assert not seated
-            assert locked or full
+            self.check_refusal(identity, refused)
             return
         assert seated or not full
         self.lost.pop(identity, None)
         self.clients[identity] = client
         self.views[identity] = View(reply)
+
+    def check_refusal(self, identity: str, refused: Refusal) -> None:
+        seated, full, locked = self.door(identity)  # which a refusal has not changed
+        assert refused.reason == ("room_locked" if locked else "room_full")
+        assert not seated
+        assert locked or full
 
     @rule(identity=who)
     def lose(self, identity: str) -> None:

@@ -33,7 +33,7 @@ sys.path.insert(0, str(Path(__file__).parent.parent))
 
 from harness.histories.history import History
 from harness.histories.history_excuses import Excuse, describe_excuses
-from harness.histories.history_faults import FAULTS
+from harness.histories.history_faults import FAULTS, INTRUSION
 from harness.histories.history_judge import Verdict, Violation, judge
 from harness.histories.history_testbed import Scenario
 from harness.histories.simulated_histories import scenario_of, simulate
@@ -129,7 +129,9 @@ def main() -> int:
     parser.add_argument("--nodes", type=int, choices=range(2, 6))
     parser.add_argument("--partition", choices=("serve", "refuse"))
     parser.add_argument("--variant", choices=("plain", "workers", "nats"))
-    parser.add_argument("--fault", choices=FAULTS, action="append", default=[], help="repeat for faults in a row")
+    parser.add_argument(
+        "--fault", choices=[*FAULTS, INTRUSION], action="append", default=[], help="repeat for faults in a row"
+    )
     options = parser.parse_args()
     if options.variant == "nats" and not options.real:
         parser.error("--variant nats needs --real")

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from palaver.protocol.events import YouRole
 from palaver.protocol.joins import JoinGrants
 from palaver.protocol.webhooks import WebhookActor
-from palaver.rooms.decisions import Table
+from palaver.rooms.decisions import Register, Table
 from palaver.rooms.entry import decide_entry
 from palaver.rooms.observer import EXTERNAL_ACTOR, OPERATOR
 from palaver.rooms.participant import Participant
@@ -68,8 +68,8 @@ class RuleEnforcer:
         self.effects = dict(EFFECTS)
         """Effects by kind of rule. A feature may add the effect of its own kind."""
         self.on_changed: Callable[[Room, Values], None] = lambda room, values: None
-        self.on_lock_merged: Callable[[Room], object] = lambda room: None
-        """Called when a room with participants is about to get a decision about its lock from elsewhere."""
+        self.on_lock_merged: Callable[[Room, Register], object] = lambda room, decisions: None
+        """Called when a room with participants is about to get decisions about its lock from elsewhere."""
 
     def create(self, now: float) -> RoomRules:
         """Return empty rules whose clock starts at the Unix time. `now` is the monotonic time."""
@@ -90,7 +90,7 @@ class RuleEnforcer:
             if key in changes.registers and changes.registers[key] != (before := room.rules.table.get(key, ())):
                 room.rules.checked.setdefault(key, before)
                 if key == LOCK:
-                    self.on_lock_merged(room)
+                    self.on_lock_merged(room, changes.registers[key])
         self.enforce(room, changes, EXTERNAL_ACTOR, participant, remote)
         for author, decision in changes.overruled if self._is_open(room) else ():
             by = WebhookActor(author, OPERATOR if author == OPERATOR else room.peer_of.get(author, ""))

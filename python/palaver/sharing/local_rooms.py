@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from palaver.features.leases.feature import Leases
 from palaver.links.port import CallSoon, NodeIncarnation
+from palaver.rooms.decisions import Register
 from palaver.rooms.room import Room
 from palaver.rooms.term_history import KEEPS_NUMBERS, has_final_gap
 from palaver.sharing import placement, wire
@@ -67,7 +68,7 @@ class LocalRooms:
         self.continue_room = partial(continue_room, self.plane)
         self.plane.sessions.close_listeners.append(self.partition_merger.room_closed)
         self.minority_gate = MinorityGate(self.plane.sessions)
-        self.plane.sessions.rules.on_lock_merged = partial(schedule_lock_check, self.plane)
+        self.plane.sessions.rules.on_lock_merged = self._check_merged_lock
         self.takeovers = TakeoverLog(ownership.later)
         self.replicates_to_siblings = True
         """Whether workers of the same supervisor may be successors. Applies from the next change of members or weights."""
@@ -181,6 +182,10 @@ class LocalRooms:
             self.ownership.opened(room)
             sessions.turns.after_operation(room, partial(self.replica_sender.opened, room))
         sessions.turns.after_operation(room, partial(self.replica_sender.confirm, room, on_replicated))
+
+    def _check_merged_lock(self, room: Room, decisions: Register) -> None:
+        if not self.partition_merger.has_ended_with(room.id, decisions):
+            schedule_lock_check(self.plane, room)
 
     # --- handover ---
 

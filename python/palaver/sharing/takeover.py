@@ -14,11 +14,12 @@ import msgspec
 from msgspec.structs import replace
 
 from palaver.links.port import NO_OWNER, CallLater, Links, NodeIncarnation
-from palaver.rooms.decisions import is_decided
+from palaver.rooms.decisions import Register, is_decided
 from palaver.rooms.observer import LeaveReason
 from palaver.rooms.participant import Participant
 from palaver.rooms.reserved import REGISTRY
 from palaver.rooms.room import Room
+from palaver.rooms.rule_values import LOCK
 from palaver.rooms.session_manager import SessionManager
 from palaver.sharing import wire
 from palaver.sharing.owner_requests import OwnerRequestForwarder
@@ -198,6 +199,15 @@ class Offer(NamedTuple):
     """Called when the snapshot is no longer needed."""
 
 
+class _EndedMeeting(NamedTuple):
+    """Room that its participants have left during a partition. A cut-off successor may have continued an outdated replica."""
+
+    room: str
+    lock: Register
+    departed: frozenset[str]
+    """Peer ids of the participants who have left on purpose."""
+
+
 @dataclass(eq=False, repr=False)
 class PartitionMerger:
     """Transfer of a copy of a room, or of only its decisions, to the room's owner. A copy is kept until two nodes have it."""
@@ -216,6 +226,7 @@ class PartitionMerger:
         self._numbers = count(1)
         self._parked: deque[Offer] = deque(maxlen=MAX_PARKED)
         """Decisions of rooms that may still be open on another side of a partition."""
+        self._ended: deque[_EndedMeeting] = deque(maxlen=MAX_PARKED)
         self.waiting: list[Offer] = []
         """Copies of this node's rooms that wait for the other side's bans and invitations, without which a merge could deliver
         messages to somebody who is excluded."""
@@ -273,10 +284,22 @@ class PartitionMerger:
     def room_closed(self, room: Room) -> None:
         """Keep the decisions of a room that closes during a partition, because the other side may continue the room."""
         table = room.rules.table
+        if room.last_leave_reason != "timeout" and self._may_be_split:
+            self._ended.append(_EndedMeeting(room.id, table.get(LOCK, ()), frozenset(room.departed.reasons)))
         if (room.departed.decisions or (table and is_decided(*table.values()))) and self._may_be_split:
             decisions = DecisionsRecord(room.rules.clock_base, table, room.departed.decisions)
             epoch = max(room.log.epoch, int(self.ownership.sessions.wall() * 1e6) - 1)
             self._parked.append(Offer(Snapshot.of_decisions(room_record(room), decisions, epoch)))
+
+    def has_ended_with(self, room: str, lock: Register) -> bool:
+        """Return whether these decisions about a lock belong to a meeting that has ended here, and so exclude nobody."""
+        return any(meeting.room == room and meeting.lock == lock for meeting in self._ended)
+
+    def _is_outdated(self, copy: Snapshot) -> bool:
+        """Return whether a copy has only the empty seats of an ended meeting, whose messages the next meeting must not get."""
+        peers = {record.peer for record in copy.participants}
+        is_vacant = bool(peers) and all(record.session.state == "suspended" for record in copy.participants)
+        return is_vacant and any(meeting.room == copy.room.id and peers <= meeting.departed for meeting in self._ended)
 
     @property
     def _may_be_split(self) -> bool:
@@ -287,7 +310,7 @@ class PartitionMerger:
             self.ownership.later(OFFER_DELAY_SECONDS, partial(self._deliver, self._parked.popleft()))
 
     def merge_waiting(self) -> None:
-        """Continue the merges that have waited for records. The caller must call this whenever records may have become complete."""
+        """Continue the merges that have waited for records. Call this whenever the records may have become complete."""
         if self.waiting and self.ownership.roster.is_in_sync():
             waiting, self.waiting = self.waiting, []
             for offer in waiting:
@@ -300,6 +323,8 @@ class PartitionMerger:
     def _owner_found(self, offer: Offer, owner: NodeIncarnation | None) -> None:
         if owner is None:
             self.ownership.later(OFFER_DELAY_SECONDS, partial(self._deliver, offer))
+        elif owner == self.links.me and self._is_outdated(offer.snapshot):
+            offer.on_merged()
         elif owner == self.links.me and not self.ownership.roster.is_in_sync():
             self.waiting.append(offer)
         elif owner == self.links.me:

@@ -382,7 +382,7 @@ class ClientForwarder(ClusterLosses, Protocol):
         """Give a room another standby node if a resumed client's former connection was there, and that node is silent."""
 
     def is_closed_to(self, room: str, identity: str) -> bool:
-        """Return whether an identity without a seat must stay out of a call, because a majority elsewhere may continue the call."""
+        """Return whether an identity without a seat must stay out of a call, because this node is part of a minority."""
 
     def has_successor(self, room: str) -> bool:
         """Return whether another node could take over a room of this node, including one that is about to be opened."""

@@ -66,6 +66,18 @@ class Audit(NamedTuple):
     """Values by the keys of the decisions."""
 
 
+class Intrusion(NamedTuple):
+    """Join on one side of a partition by somebody whom the other side has excluded, and its outcome after the repair."""
+
+    visit: Request
+    exclusion: str
+    has_stayed: bool
+    was_told: bool
+    """Whether the session has ended for good, so that the client shows the reason and does not join again."""
+    messages: list[str]
+    """Ids of the received messages that were sent on the other side after the exclusion."""
+
+
 class Crash(NamedTuple):
     at: float
     machine: str
@@ -113,6 +125,7 @@ class History:
     visits: list[Request] = field(default_factory=list)
     """Joins of strangers and of banned identities."""
     seen: list[Seen] = field(default_factory=list)
+    intrusions: list[Intrusion] = field(default_factory=list)
     listeners: list[str] = field(default_factory=list)
     """Clients that were in the room before the first message, and never leave."""
     overruled: list[tuple[str, str, Any]] = field(default_factory=list)
@@ -138,6 +151,7 @@ class History:
         lines += [(one.sent, f"{one.client} sends {one.key}: {outcome(one)}") for one in self.messages]
         lines += [(one.sent, f"{one.client} tries to join: {outcome(one)}") for one in self.visits]
         lines += [(one.sent, f"{one.client} tries to {one.key}: {outcome(one)}") for one in self.probes]
+        lines += [(one.visit.sent, f"{one}") for one in self.intrusions]
         lines += [(audit.ended, f"audit: {audit.values}") for audit in self.audits]
         for grant in self.grants:
             held = f", holds it until {grant.until:.2f}" if grant.until > grant.replied else ""

@@ -13,7 +13,7 @@ from functools import partial
 from itertools import count
 from typing import Any, Final
 
-from harness.histories.history import DEFAULTS, Audit, Grant, History, Request, Seen
+from harness.histories.history import DEFAULTS, Audit, Grant, History, Intrusion, Request, Seen
 from harness.histories.history_testbed import REQUEST_SECONDS, Failed, Session, Testbed
 from palaver.protocol.methods.lease import MAX_HOLD_MS
 
@@ -121,6 +121,38 @@ class Call:
     async def contest(self, lease: str) -> None:
         """Let a new client claim a lease as early as the repaired cluster allows."""
         await self._probe(self.history, "a new client", "get a lease", partial(self._claim_briefly, lease))
+
+    async def open_side_room(self) -> tuple[str, Session]:
+        """Return the name of a new room, and a moderator who keeps that room open."""
+        room = f"{self.history.room}-side{next(self._numbers)}"
+        return room, await self._testbed.join(self._rng.choice(self._testbed.machines), room, "resident", "owner", [])
+
+    async def intrude(self, room: str, here: str, there: str, repair: Callable[[], Awaitable[None]]) -> None:
+        """Exclude a newcomer at the machine `here`, let the newcomer try `there`, and record its fate after the repair."""
+        name, seen, sessions = f"intruder{next(self._numbers)}", list[Seen](), list[Session]()
+        method, params = self._rng.choice(
+            [("lockRoom", {}), ("kickUser", {"identity": name, "ban": {"ttlS": 3600}}), ("updateRoom", {"maxPeers": 2})]
+        )
+        with suppress(Failed):  # a minority refuses either of them
+            sessions.append(chair := await self._testbed.join(here, room, "chair", "owner", []))
+            await chair.call(method, **params)
+            await chair.call("sendMessage", topic="chat", data="secret", id="secret", keep=True)
+            visit = Request(name, "join", None, self._testbed.now(), home=there)
+            sessions.append(intruder := await self._testbed.join(there, room, name, "participant", seen))
+            visit.ended, visit.error = self._testbed.now(), None
+        await repair()
+        if len(sessions) == 2:
+            with suppress(Failed):
+                await chair.call("sendMessage", topic="chat", data="secret", id="later")
+            try:
+                has_stayed = bool(await intruder.call("roomInfo"))
+            except Failed:
+                has_stayed = False
+            messages = [event.params["id"] for event in seen if event.name == "message"]
+            was_told = any(event.name == "closed" for event in seen)
+            self.history.intrusions.append(Intrusion(visit, method, has_stayed, was_told, messages))
+        for session in sessions:
+            await session.leave()
 
     # --- audits ---
 

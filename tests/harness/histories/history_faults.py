@@ -18,6 +18,8 @@ AIMED_FAULTS: Final = ("cut_power", "cut_power_unsent", "pair_off", "split_brain
 """Faults that are timed by a request, because a random time rarely hits the milliseconds around a reply."""
 FAULTS: Final = (*TRANSIENT_FAULTS, "relapse", "grow_apart", *CRASHES, *AIMED_FAULTS)
 """Names of the methods of `FaultInjector`."""
+INTRUSION: Final = "intrude"
+"""Name of a further method, which needs a room of its own, and follows the other faults of some scenarios."""
 UNNOTICED_SECONDS: Final = 0.3
 """Duration of a partition that ends no link."""
 
@@ -184,6 +186,22 @@ class FaultInjector:
             self._testbed.spawn(self.calls[0].preside(machine))
         await self._wait(1.5, 3.0)
         self._heal()
+
+    async def intrude(self) -> None:
+        """Let a newcomer join a room on one side of a partition, after a moderator has excluded it on the other side."""
+        machines, call = self._shuffled(), self.calls[0]
+        size = self._rng.randint(1, len(machines) - 1)
+        room, resident = await call.open_side_room()
+        self._split(machines[:size], machines[size:])
+        await self._wait(2.5, 4.0)
+
+        async def repair() -> None:
+            await self._wait(0.0, 1.5)
+            self._heal()
+            await self._testbed.settle()
+
+        await call.intrude(room, machines[0], machines[-1], repair)
+        await resident.leave()
 
     async def blackout(self) -> None:
         """Cut the power of all machines at the grant of a lease, and let a rival claim the lease after their restart."""

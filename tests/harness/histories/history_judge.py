@@ -42,6 +42,7 @@ def judge(*histories: History) -> Verdict:
         _minority_decisions,
         _strangers,
         _banned_visitors,
+        _intruders,
         _two_holders,
         _falling_numbers,
         _ambiguous_event_ids,
@@ -163,6 +164,15 @@ def _banned_visitors(history: History) -> Iterator[Violation]:
     for visit in history.visits:
         if visit.error is None and banned_at.get(visit.client, math.inf) < visit.sent:
             yield Violation("banned visitor", f"{visit.client} entered at {visit.ended:.2f} from {visit.home}")
+
+
+def _intruders(history: History) -> Iterator[Violation]:
+    for intrusion in history.intrusions:
+        entered = f"{intrusion.visit.client} entered at {intrusion.visit.ended:.2f} despite {intrusion.exclusion}"
+        if intrusion.has_stayed or not intrusion.was_told:
+            yield Violation("intruder", f"{entered}, and {'has stayed' if intrusion.has_stayed else 'was not told'}")
+        if intrusion.messages:
+            yield Violation("intruder", f"{entered}, and got {' '.join(intrusion.messages)}")
 
 
 # --- leases ---

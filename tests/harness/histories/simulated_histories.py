@@ -13,7 +13,7 @@ from typing import Any, Final
 import msgspec
 
 from harness.histories.history import Grant, History, Seen
-from harness.histories.history_faults import FAULTS
+from harness.histories.history_faults import FAULTS, INTRUSION
 from harness.histories.history_testbed import RENEW_SECONDS, REQUEST_SECONDS, Failed, Scenario
 from harness.histories.history_workload import record_histories
 from harness.processes.settings import node_settings
@@ -41,6 +41,8 @@ def scenario_of(seed: int) -> Scenario:
     faults = [FAULTS[seed % len(FAULTS)]]
     if rng.random() < 0.3:
         faults.append(rng.choice(FAULTS))
+    if seed % 7 == 1:
+        faults.append(INTRUSION)
     return Scenario(seed, rng.randint(2, 5), rng.choice(["serve", "refuse"]), tuple(faults), rng.random() < 0.25)
 
 
@@ -446,7 +448,7 @@ class SimulatedSession:
                 await self._join(machine)
                 return
             except Failed as failure:
-                if str(failure) == "session_ended":
+                if str(failure) in ("session_ended", "banned"):
                     self._see("closed", {"error": str(failure)})
                     self._end()
                     return

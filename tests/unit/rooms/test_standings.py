@@ -162,7 +162,7 @@ def test_promotion_and_admission_survive_a_failover() -> None:
 def test_merge_adopts_the_standings_of_the_other_side(stage: Stage) -> None:
     other = Stage(stage.settings)
     promote_and_lock(other)[1].call("leave")
-    stage.enter("bob")
+    stage.enter("bob", role="moderator")
     merge_copy(stage.plane, copy_of(other), 0.0)
     assert role_at_join(stage) == "presenter"
 

@@ -61,8 +61,8 @@ def test_invitation_revoked_during_a_partition_is_revoked_at_all_nodes_after_hea
     assert [ask(cluster, node, invitation["code"], "after") for node in "abc"] == ["revoked"] * 3
 
 
-def test_guests_admitted_on_both_sides_of_a_partition_stay_admitted(cluster: Cluster) -> None:
-    """More guests than `uses` may come in while the cluster is cut. Afterwards no more do, and all who were in may come back."""
+def test_invitation_used_on_both_sides_of_a_partition_keeps_only_its_first_guests(cluster: Cluster) -> None:
+    """More guests than `uses` may come in while the cluster is cut. Afterwards the later ones cannot come back."""
     code = cluster.enter_at("a", "olga", role="owner").call("createInvitation", uses=4)["code"]
     cluster.enter_at("c", "carla")
     assert ask(cluster, "b", code, "early") == "in"
@@ -71,8 +71,11 @@ def test_guests_admitted_on_both_sides_of_a_partition_stay_admitted(cluster: Clu
     sides = {"a": ("anna", "ada"), "c": ("carl", "cleo", "cora")}
     for node, guests in sides.items():
         assert [ask(cluster, node, code, guest) for guest in guests] == ["in"] * len(guests)
+        cluster.advance(0.1)
     cluster.heal_partition()
     cluster.advance(10.0)
     for node in "abc":
         assert ask(cluster, node, code, f"stranger-{node}") == "used"
-        assert [ask(cluster, node, code, each) for each in ("early", *sides["a"], *sides["c"])] == ["in"] * 6
+        assert [ask(cluster, node, code, each) for each in ("early", *sides["a"], *sides["c"])] == ["in"] * 4 + [
+            "used"
+        ] * 2

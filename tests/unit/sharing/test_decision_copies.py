@@ -98,7 +98,7 @@ def test_the_backup_of_a_former_owner_yields_to_the_replica_of_a_lower_term() ->
 
 
 def test_decisions_of_a_room_that_has_closed_on_one_side_reach_the_other() -> None:
-    cluster = Cluster("a", "b", "c")
+    cluster = Cluster("a", "b")
     host, owner, successor = with_host(cluster)
     cluster.partition([successor], cluster.others(successor))
     cluster.advance(CUT_SECONDS)
@@ -139,6 +139,7 @@ def test_an_applications_state_survives_a_partition_and_then_the_death_of_its_ow
     cluster = Cluster("a", "b", "c")
     _, owner, successor = with_host(cluster)
     write(owner, quiz="1", hands="[]")
+    cluster.enter_at(successor, "ben")
     cluster.partition([successor], cluster.others(successor))
     cluster.advance(CUT_SECONDS)
     cluster.enter_at(successor, "ben")
@@ -183,17 +184,19 @@ def test_a_suspended_room_that_another_owners_replica_displaces_is_merged_whole(
     cluster = Cluster("a", "b", "c")
     _, owner, successor = with_host(cluster)
     (third,) = cluster.others(owner, successor)
+    cluster.enter_at(owner, "carol")
     cluster.partition([owner], [successor, third])
     cluster.advance(CUT_SECONDS)
     cluster.enter_at(successor, "ben")
-    cluster.enter_at(owner, "carol")
+    carol = cluster.enter_at(owner, "carol")
     cluster.nodes[owner].router.rooms._suspend("room")
     record = cluster.nodes[third].router.replicas["room"].room
     replica = wire.ReplicatedRoom("room", 9, cluster.now, True, record)
     cluster.nodes[owner].router.replicas.apply(cluster.nodes[successor].member, replica)
     cluster.heal_partition()
     cluster.advance(CUT_SECONDS)
-    assert {"ben", "carol"} <= cluster.nodes[cluster.owner()].plane.sessions.rooms["room"].peer_of.keys()
+    peers = cluster.nodes[cluster.owner()].plane.sessions.rooms["room"].peer_of
+    assert ("ben" in peers, peers["carol"]) == (True, carol.peer)
 
 
 def test_successor_gets_an_undelivered_decision_overruled() -> None:

@@ -39,7 +39,7 @@ class Witnessed(Cluster):
     def talk(self, *nodes: str) -> ClusterClient:
         """Let a listener and a speaker join at each node, and record the ids of the speaker's messages. Return a speaker."""
         for node in nodes:
-            listener, speaker = (self.enter_at(node, f"guest {next(self._names)}") for _ in range(2))
+            listener, speaker = (self.enter_at(node, f"{part} at {node}") for part in ("listener", "speaker"))
             for _ in range(10):
                 speaker.call("sendMessage", id=f"m{next(self._names)}", topic="chat", data="hello")
             self.advance(0.01)
@@ -64,7 +64,7 @@ class Witnessed(Cluster):
 
 def test_event_ids_are_unique_when_the_owner_loses_one_successor_after_the_other() -> None:
     cluster = Witnessed("a", "b", "c")
-    cluster.talk("a")
+    cluster.talk(*"abc")  # a minority admits only those who have seats
     owner, first = cluster.owner(), cluster.successor()
     (second,) = cluster.others(owner, first)
     cluster.split([owner, second], [first])

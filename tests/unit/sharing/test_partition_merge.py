@@ -79,9 +79,9 @@ class Parted:
 
 
 def test_partition_merge_keeps_participants_of_both_sides_with_their_peer_ids() -> None:
-    parted = Parted("owner here", "bob here", "carol there")
+    parted = Parted("owner here", "bob here", "carol there", "dave there")
     parted.part()
-    parted.enter("dave there", "there")
+    parted.enter("dave there", "there")  # with a new peer id, because a minority admits no new identity
     parted.people["bob here"].take()
     replies = parted.mend()
     assert set(replies) == {"carol there", "dave there"}
@@ -89,7 +89,7 @@ def test_partition_merge_keeps_participants_of_both_sides_with_their_peer_ids() 
     assert parted.roster().keys() == {"owner here", "bob here", "carol there", "dave there"}
     told = [(each["event"], each.get("identity")) for each in parted.people["bob here"].take()]
     assert ("peerJoined", "dave there") in told
-    assert "peerLeft" not in dict(told), "who was in all the while has not gone"
+    assert ("peerLeft", "carol there") not in told, "who was in all the while has not gone"
 
 
 def test_partition_merge_restores_a_participant_who_timed_out_on_one_side() -> None:
@@ -269,11 +269,11 @@ def test_rooms_opened_on_both_sides_of_a_partition_are_merged() -> None:
 
 
 def test_room_above_its_limit_after_a_partition_merge_keeps_participants_and_refuses_joins() -> None:
-    parted = Parted(settings=node_settings(limits={"room_participants": 3}))
-    parted.enter("one here", "here")
+    parted = Parted("one there", "two there", settings=node_settings(limits={"room_participants": 3}))
     parted.part()
-    for identity, side in (("two here", "here"), ("one there", "there"), ("two there", "there")):
-        parted.enter(identity, side)
+    parted.enter("one here", "here")
+    parted.cluster.advance(37.0)
+    parted.enter("two here", "here")
     parted.mend()
     assert len(parted.roster()) == 4
     for leaving in ("one here", "two here"):
@@ -385,7 +385,8 @@ class Slow(Cluster):
 
 def test_second_partition_during_the_merge_of_a_room_loses_no_state() -> None:
     cluster = Slow("a", "b", "c", "d")
-    cluster.enter_at("a", "alice", role="owner")
+    for name in cluster.nodes:
+        cluster.enter_at(name, f"at {name}", role="owner")
     owner = cluster.owner()
     sides = [owner], [name for name in cluster.nodes if name != owner]
     cluster.partition(*sides)
@@ -401,14 +402,14 @@ def test_second_partition_during_the_merge_of_a_room_loses_no_state() -> None:
     cluster.advance(CUT_SECONDS)
     room = cluster.nodes[cluster.owner()].plane.sessions.rooms["room"]
     assert room.lock is not None
-    assert {f"at {name}" for name in cluster.nodes} <= {*room.peer_of}
+    assert {client.peer for client in everywhere.values()} == {*room.participants}
 
 
 @pytest.mark.parametrize("first", ["here", "there"])
 def test_halves_of_a_partitioned_room_handed_over_to_the_same_node_are_merged_there(first: str) -> None:
     parted = Parted("owner here", "bob there")
     parted.part()
-    parted.enter("dave there", "there")
+    parted.enter("dave here", "here")
     cluster, sides = parted.cluster, parted.sides
     between = cluster.start("e").name
     cluster.advance(0.5)
@@ -420,7 +421,7 @@ def test_halves_of_a_partitioned_room_handed_over_to_the_same_node_are_merged_th
     cluster.advance(1.0)
     parted.come_back()
     assert cluster.owner() == between
-    assert parted.roster().keys() == {"owner here", "bob there", "dave there"}
+    assert parted.roster().keys() == {"owner here", "bob there", "dave here"}
 
 
 def test_handover_to_a_node_that_also_owns_the_room_merges_both() -> None:

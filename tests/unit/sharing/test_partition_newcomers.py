@@ -182,9 +182,12 @@ def test_survivor_of_two_machines_admits_everybody(lost: str) -> None:
 
 
 @pytest.mark.parametrize("cut_off", ["owner", "successor"])
-def test_lock_of_the_other_side_removes_only_the_newcomers_whom_it_refuses(cut_off: str) -> None:
+@pytest.mark.parametrize("seconds", [CUT_SECONDS, TIMEOUT_SECONDS])
+def test_lock_of_the_other_side_removes_only_the_newcomers_whom_it_refuses(cut_off: str, seconds: float) -> None:
     call = Call(Cluster("a", "b"), cut_off)
-    call.cut(TIMEOUT_SECONDS)
+    call.cut(seconds)
+    if seconds == CUT_SECONDS:
+        call.enter("ada", call.there)  # a reload
     for identity in ("eve", "listed", "host 2"):
         call.enter(identity, call.there)
     call.enter("ben", call.here)
@@ -223,6 +226,19 @@ def test_seats_in_the_copy_of_a_stalled_owner_displace_no_newcomer() -> None:
     call.enter("ben", call.here)
     call.cluster.resume(call.there)
     assert call.repair() == {}
+
+
+@pytest.mark.parametrize("names", ["ab", "abc"])
+def test_replica_of_a_locked_meeting_that_has_ended_neither_removes_nor_informs_the_next_meeting(names: str) -> None:
+    call = Call(Cluster(*names), "successor", has_ada=False)
+    call.host.call("lockRoom")
+    call.cluster.advance(1.0)
+    call.cut()
+    call.people.pop("host").call("leave")
+    call.cluster.advance(1.0)
+    call.enter("ben", call.here)
+    assert call.repair() == {}
+    assert "earlier secret" not in call.received["ben"]
 
 
 def test_lock_that_arrives_without_its_room_removes_those_who_have_entered_since() -> None:

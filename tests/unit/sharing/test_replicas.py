@@ -66,6 +66,8 @@ def test_duplicate_room_replicas_are_both_dropped_after_their_owner_node_fails()
     cluster.kill("a")
     cluster.advance(30.0)
     assert copies(cluster) == {}
+    cluster.start("a")  # the others may lack a majority of the voters
+    cluster.advance(3.0)
     for room in ROOMS:
         assert enter(cluster, room, "b")[1] == []
 

@@ -48,7 +48,9 @@ class _Seat(Struct, frozen=True):
 
 class _Copy(Struct, frozen=True):
     seats: dict[str, _Seat]
-    """Participants by identity."""
+    """Participants by identity, except those who have left the other copy."""
+    identities: Collection[str]
+    """Identities of all participants. One who has left the other copy may have returned there, as in a reload."""
     checked: Table
     """Decisions with which the copy's participants have been checked."""
     standings: Standings
@@ -129,21 +131,21 @@ def _read_copies(room: Room, remote: Snapshot, records: Collection[ParticipantRe
 
     staying = [participant for peer, participant in room.participants.items() if peer not in remote.departed]
     rules, decisions = room.rules, remote.decisions
-    ours = _Copy(seats(staying, remote.room.epoch), rules.table | rules.checked, rules.standings)
-    checked = decisions.table | decisions.checked
-    return ours, _Copy(seats(records, room.log.epoch), checked, remote.room.standings)
+    ours = _Copy(seats(staying, remote.room.epoch), room.peer_of, rules.table | rules.checked, rules.standings)
+    identities, checked = {record.identity for record in remote.participants}, decisions.table | decisions.checked
+    return ours, _Copy(seats(records, room.log.epoch), identities, checked, remote.room.standings)
 
 
 def _find_refused(
     plane: SignalingPlane, room: Room, rules: RoomRules, copy: _Copy, other: _Copy
 ) -> Iterator[tuple[str, str]]:
-    """Yield peer id and reason for each newcomer of `copy` whom a ban, an invitation or the lock in the merged `rules` excludes."""
+    """Yield peer id and reason for each newcomer of `copy` whom a ban, an invitation or the merged lock excludes."""
     locked_at, now = _unchecked_lock_time(rules, copy.checked), plane.wall()
     rules.restore_standings(other.standings, {})  # `returning` may have come from this copy's own record
     for identity, seat in copy.seats.items():
         # A join into the audience has no event, and a merge with a third copy resets the number of a join.
         is_newcomer = seat.is_late or (locked_at is not None and seat.joined_at > locked_at)
-        if not is_newcomer or identity in other.seats or seat.claims.has_own_entry:
+        if not is_newcomer or identity in other.identities or seat.claims.has_own_entry:
             continue
         try:
             # A ban has removed the participants here on its arrival, except those who outrank its author.
@@ -201,7 +203,7 @@ def _find_surplus(rules: RoomRules, one: _Copy, other: _Copy, refused: Collectio
 
     seats = {identity: seat for identity, seat in (one.seats | other.seats).items() if takes_place(seat)}
     newcomers = [
-        [seats[name] for name in copy.seats if name in seats and seats[name].is_late and name not in rival.seats]
+        [seats[name] for name in copy.seats if name in seats and seats[name].is_late and name not in rival.identities]
         for copy, rival in ((one, other), (other, one))
     ]
     unchecked = [group for group, copy in zip(newcomers, (one, other), strict=True) if not has_enforced(copy)]
