@@ -359,7 +359,7 @@ class RoomSettings(Struct, frozen=True, forbid_unknown_fields=True):
     partition: Annotated[
         Literal["serve", "refuse"],
         "Whether a node without a majority keeps serving its rooms, or answers `unavailable` so that they stay open on one side "
-        "only. Must match on all nodes.",
+        "only. With serve, a minority of three or more machines admits no newcomers to running calls. Must match on all nodes.",
     ] = "serve"
     call: Annotated[
         Literal["node", "p2p"],

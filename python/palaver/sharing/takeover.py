@@ -161,8 +161,7 @@ class MinorityGate:
         if not is_active:
             self._cut_epoch, self._former_seats, self._elsewhere_until = 0, set(), {}
         elif not self._cut_epoch:
-            self._sessions.raise_epoch(int(self._sessions.wall() * 1e6))
-            self._cut_epoch = self._sessions.epoch
+            self._cut_epoch = max(self._sessions.epoch, int(self._sessions.wall() * 1e6) - 1)
 
     def refuses(self, room: str, identity: str) -> bool:
         """Return whether an identity that has no seat must stay out of a room."""
