@@ -42,7 +42,7 @@ APP_FILE: Final = "requires-app"
 RETRY_SECONDS: Final = 1.0
 """Delay before a failed search for a room's owner is repeated, in seconds."""
 LAST_HANDOVER_SECONDS: Final = 2.0
-"""Maximum time that a stopping node waits until all members know of its drain, in seconds."""
+"""Maximum time that a stopping node waits for the members to save their rooms, or to take over its vote, in seconds."""
 POLL_SECONDS: Final = 0.005
 TRANSLATION_SHARE_SECONDS: Final = 0.025
 """Time of each turn of the event loop in which this node translates SDP for other media nodes, in seconds."""
@@ -243,24 +243,16 @@ class RoomRouterDriver:
                 ended: asyncio.Future[None] = asyncio.Future()
                 self.router.replica_sender.after_transfer(room, partial(resolve_future, ended, None))
                 await ended
+            while not self.router.may_read():  # noqa: ASYNC110  # after a stall, links may have ended unnoticed
+                await asyncio.sleep(POLL_SECONDS)
             moved += self.router.rooms.hand_over(room)
             await asyncio.sleep(seconds / len(rooms))
         return moved > 0
 
     async def finish_handovers(self) -> None:
-        """Wait for rooms that members have sent before they learned of this node's drain, and pass them on if possible.
-
-        Nodes that stop together, as workers do, would otherwise hand rooms to a process that has stopped reading its links.
-        """
-        if not self.has_started:
-            return
-        self.router.roster.probe_all()
-        deadline = time.monotonic() + LAST_HANDOVER_SECONDS
-        while self.router.roster.has_pending_probes or self.router.rooms.orphans.is_searching:
-            if time.monotonic() >= deadline:
-                break
+        """Wait until the rooms of this node, including those that members have sent meanwhile, are safe at other nodes."""
+        for _ in self.router.rooms.finish_handovers(self.router.may_read) if self.has_started else ():
             await asyncio.sleep(POLL_SECONDS)
-        await self.hand_over(0.0)
 
     @property
     def replicated(self) -> frozenset[str]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import partial
 from typing import Final
@@ -18,12 +18,13 @@ from palaver.sharing import placement, wire
 from palaver.sharing.clients.remote_clients import RemoteClients
 from palaver.sharing.media.media_nodes import MediaNodes
 from palaver.sharing.owner_requests import OwnerRequestForwarder
-from palaver.sharing.ownership import Ownership
+from palaver.sharing.ownership import FIND_TIMEOUT_SECONDS, Ownership
 from palaver.sharing.replica.continuation import continue_room, merge_copy
 from palaver.sharing.replica.newcomers import schedule_lock_check
 from palaver.sharing.replica.replica_sender import ReplicaSender, is_large
 from palaver.sharing.replica.replica_store import Replica, with_gap
 from palaver.sharing.replica.snapshot import Snapshot, take_snapshot
+from palaver.sharing.roster import STALL_SECONDS
 from palaver.sharing.takeover import (
     MinorityGate,
     Offer,
@@ -41,6 +42,9 @@ REPLICATION_DELAY_SECONDS: Final = 0.25
 first."""
 ROOMS_PER_TICK: Final = 50
 """Number of rooms that `give_up_rooms` moves in one call, so that the event loop does not stall."""
+
+PROBE_SECONDS: Final = 2.0
+"""Maximum time that a stopping node waits until all members know of its drain, in seconds."""
 
 
 @dataclass(eq=False, repr=False, kw_only=True)
@@ -228,6 +232,29 @@ class LocalRooms:
         self.remote_clients.redirect(local_room)
         self._release_room(successor, room, reason)
         return True
+
+    def finish_handovers(self, may_read: Callable[[], bool]) -> Iterator[None]:
+        """Pass on the last rooms of a node that stops, and yield until their new owners have them. The caller polls.
+
+        Members may have sent rooms before they learned of the drain, and a receiver may be frozen or have exited. Such a receiver
+        acknowledges late or loses its link, after which another member takes the room from here. A stall of this process does not
+        count as waiting time, and `may_read` is False until the node knows which links have outlasted the stall.
+        """
+        clock, link_timeout = self.ownership.clock, self.plane.sessions.settings.tree.cluster.link_timeout_seconds
+        waited, polled_at = 0.0, clock()
+        self.roster.probe_all()
+        while True:
+            waited, polled_at = waited + min(clock() - polled_at, STALL_SECONDS), clock()
+            is_expecting = waited < PROBE_SECONDS and (self.roster.has_pending_probes or self.orphans.is_searching)
+            if may_read() and not is_expecting:
+                sending = {*filter(self.replica_sender.is_transferring, self.open_rooms)}
+                for room in [room for room in self.open_rooms if room not in sending]:
+                    self.hand_over(room)
+                if not (sending or self.orphans.has_unconfirmed_handover or self.partition_merger.is_sending):
+                    return
+            if waited >= PROBE_SECONDS + link_timeout + FIND_TIMEOUT_SECONDS:
+                return
+            yield
 
     def give_up_rooms(self) -> None:
         """Give up some rooms, because this node has turned out to lack the cluster's application. Call this regularly."""

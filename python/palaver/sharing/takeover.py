@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from functools import partial
 from itertools import count
 from typing import Any, Final, Literal, NamedTuple
+from weakref import WeakValueDictionary
 
 import msgspec
 from msgspec.structs import replace
@@ -48,16 +49,22 @@ class OrphanedReplicas:
     owner_requests: OwnerRequestForwarder
     later: CallLater
     return_suspended: Callable[[str, NodeIncarnation], None]
-    """Function that sends a room that was closed during a partition to its new owner."""
+    """Function that sends a room that was closed during a partition, or handed over in vain, to its new owner."""
 
     def __post_init__(self) -> None:
         self._members: frozenset[NodeIncarnation] = frozenset()
         self._searches: dict[str, Replica] = {}
+        self._handed_over: WeakValueDictionary[str, Replica] = WeakValueDictionary()
 
     @property
     def is_searching(self) -> bool:
         """Whether a replica still waits for a node that takes its room over."""
         return bool(self._searches)
+
+    @property
+    def has_unconfirmed_handover(self) -> bool:
+        """Whether this node may have the only usable copy of a room that it has handed over."""
+        return any(self.replicas.get(room) is replica for room, replica in self._handed_over.items())
 
     def set_members(self, members: frozenset[NodeIncarnation]) -> None:
         """Start a search for the new owner of each room whose owner is no longer linked.
@@ -95,7 +102,7 @@ class OrphanedReplicas:
         # Only the owner's own answer counts, because other members may have outdated information.
         if owner is None or (owner != self.me and reply is None):
             self.later(SEARCH_AGAIN_SECONDS, partial(self._search_again, room, replica))
-        elif replica.owner == self.me:
+        elif replica.owner == self.me or (owner != self.me and self._handed_over.get(room) is replica):
             self.return_suspended(room, owner)
         else:
             self.replicas.discard(room)
@@ -107,7 +114,7 @@ class OrphanedReplicas:
         """
         name = room.id
         self.replicas.store(successor, take_snapshot(room), term, "")
-        replica = self.replicas[name]
+        replica = self._handed_over[name] = self.replicas[name]
 
         def drop() -> None:
             if not replica.is_owner_unreachable:
@@ -229,6 +236,10 @@ class PartitionMerger:
         self.waiting: list[Offer] = []
         """Copies of this node's rooms that wait for the other side's bans and invitations, without which a merge could deliver
         messages to somebody who is excluded."""
+
+    @property
+    def is_sending(self) -> bool:
+        return any(self._unconfirmed.values())
 
     def send(self, owner: NodeIncarnation, offer: Offer) -> None:
         number = next(self._numbers)

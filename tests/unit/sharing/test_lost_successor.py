@@ -6,6 +6,8 @@ from itertools import permutations
 
 import pytest
 
+from harness.processes.settings import node_settings
+from harness.simulation import memory_links
 from harness.simulation.nodes import Cluster
 
 
@@ -19,6 +21,73 @@ def test_room_survives_a_handover_to_a_machine_that_has_just_failed() -> None:
     cluster.advance(3)
     room = cluster.nodes[cluster.owner()].plane.sessions.rooms["room"]
     assert (room.lock is not None, [*room.peer_of]) == (True, ["mona"])
+
+
+def stop_gracefully(cluster: Cluster, name: str) -> None:
+    """Let a node drain, and exit as soon as a real node would. A frozen node continues when it wakes."""
+    node = cluster.nodes[name]
+    node.router.roster.set_status(weight=0)
+    for room in [*node.router.rooms.open_rooms] if node.router.may_read() else ():
+        node.router.rooms.hand_over(room)
+    steps = node.router.rooms.finish_handovers(node.router.may_read)
+
+    def poll() -> None:
+        if node.runs and next(steps, True):
+            cluster.kill(name)
+        else:
+            cluster.clock.later(0.05, poll)
+
+    poll()
+
+
+def assert_room_is_whole(cluster: Cluster) -> None:
+    room = cluster.nodes[cluster.owner()].plane.sessions.rooms["room"]
+    assert (room.attributes, [*room.peer_of]) == ({"topic": "budget"}, ["mona"])
+
+
+def open_room(cluster: Cluster) -> tuple[str, str]:
+    """Open a room whose moderator is at a node without a copy. Return the owner and the successor."""
+    first = cluster.enter_at("a", "first")
+    copies = cluster.owner(), cluster.successor()
+    cluster.enter_at(cluster.others(*copies)[0], "mona", role="moderator").call(
+        "updateRoom", attributes={"topic": "budget"}
+    )
+    first.call("leave")
+    return copies
+
+
+@pytest.mark.parametrize("wakes", [True, False])
+def test_stopping_node_waits_for_a_frozen_successor(wakes: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(memory_links, "SILENCE_SECONDS", 8.0)
+    cluster = Cluster("a", "b", "c", settings=node_settings(cluster={"link_timeout_seconds": 8.0}))
+    owner, successor = open_room(cluster)
+    cluster.stop(successor)
+    stop_gracefully(cluster, owner)
+    cluster.advance(5.0)
+    if wakes:
+        cluster.resume(successor)
+        stop_gracefully(cluster, successor)
+    cluster.advance(5.0)
+    assert len(cluster.others()) == 1
+    assert_room_is_whole(cluster)
+
+
+@pytest.mark.parametrize("link_timeout", [1.5, 60.0])
+def test_node_that_wakes_during_its_stop_loses_no_room_to_a_member_that_has_exited(
+    link_timeout: float, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(memory_links, "SILENCE_SECONDS", link_timeout)
+    cluster = Cluster("a", "b", "c", settings=node_settings(cluster={"link_timeout_seconds": link_timeout}))
+    owner, successor = open_room(cluster)
+    cluster.stop(successor)
+    stop_gracefully(cluster, owner)
+    cluster.stop(owner)
+    cluster.kill(successor)
+    cluster.advance(5.0)
+    cluster.resume(owner)
+    cluster.advance(5.0)
+    assert len(cluster.others()) == 1
+    assert_room_is_whole(cluster)
 
 
 @pytest.mark.parametrize("is_holder_draining", [False, True])
