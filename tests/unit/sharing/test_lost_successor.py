@@ -8,7 +8,7 @@ import pytest
 
 from harness.processes.settings import node_settings
 from harness.simulation import memory_links
-from harness.simulation.nodes import Cluster
+from harness.simulation.nodes import Cluster, WaitingClient
 
 
 def test_room_survives_a_handover_to_a_machine_that_has_just_failed() -> None:
@@ -23,6 +23,10 @@ def test_room_survives_a_handover_to_a_machine_that_has_just_failed() -> None:
     assert (room.lock is not None, [*room.peer_of]) == (True, ["mona"])
 
 
+class Distant(Cluster):
+    client, delay = WaitingClient, (0.01, 0.01)
+
+
 def stop_gracefully(cluster: Cluster, name: str) -> None:
     """Let a node drain, and exit as soon as a real node would. A frozen node continues when it wakes."""
     node = cluster.nodes[name]
@@ -35,7 +39,7 @@ def stop_gracefully(cluster: Cluster, name: str) -> None:
         if node.runs and next(steps, True):
             cluster.kill(name)
         else:
-            cluster.clock.later(0.05, poll)
+            cluster.clock.later(0.005, poll)
 
     poll()
 
@@ -59,7 +63,7 @@ def open_room(cluster: Cluster) -> tuple[str, str]:
 @pytest.mark.parametrize("wakes", [True, False])
 def test_stopping_node_waits_for_a_frozen_successor(wakes: bool, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(memory_links, "SILENCE_SECONDS", 8.0)
-    cluster = Cluster("a", "b", "c", settings=node_settings(cluster={"link_timeout_seconds": 8.0}))
+    cluster = Distant("a", "b", "c", settings=node_settings(cluster={"link_timeout_seconds": 8.0}))
     owner, successor = open_room(cluster)
     cluster.stop(successor)
     stop_gracefully(cluster, owner)
@@ -77,7 +81,7 @@ def test_node_that_wakes_during_its_stop_loses_no_room_to_a_member_that_has_exit
     link_timeout: float, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(memory_links, "SILENCE_SECONDS", link_timeout)
-    cluster = Cluster("a", "b", "c", settings=node_settings(cluster={"link_timeout_seconds": link_timeout}))
+    cluster = Distant("a", "b", "c", settings=node_settings(cluster={"link_timeout_seconds": link_timeout}))
     owner, successor = open_room(cluster)
     cluster.stop(successor)
     stop_gracefully(cluster, owner)
