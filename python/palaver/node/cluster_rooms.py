@@ -42,7 +42,7 @@ APP_FILE: Final = "requires-app"
 RETRY_SECONDS: Final = 1.0
 """Delay before a failed search for a room's owner is repeated, in seconds."""
 LAST_HANDOVER_SECONDS: Final = 2.0
-"""Maximum time that a stopping node waits for the members to save their rooms, or to take over its vote, in seconds."""
+"""Maximum time that a stopping node waits for another machine to take over its vote, in seconds."""
 POLL_SECONDS: Final = 0.005
 TRANSLATION_SHARE_SECONDS: Final = 0.025
 """Time of each turn of the event loop in which this node translates SDP for other media nodes, in seconds."""
