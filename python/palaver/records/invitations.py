@@ -378,15 +378,18 @@ class Invitations:
         return guest not in invitation.guests and self._needs_approval(invitation)
 
     def check_admitted(self, claims: Claims, joined_at: float) -> None:
-        """Raise ProtocolError invitation_over if a guest could only join because a partition hid a revocation or other guests."""
+        """Raise ProtocolError if a guest could only join because a partition hid a revocation, other guests or their ban."""
         invitation = self._find(claims.invitation) if claims.invitation else None
         if invitation is None:
             return
         if invitation.record.revoked:
             if joined_at > (invitation.until or 0.0):  # the time of the revocation
                 raise ProtocolError("invitation_over", _END_MESSAGES["revoked"], why="revoked")
-        elif invitation.used == invitation.record.uses and claims.identity[-GUEST_LETTERS:] not in invitation.guests:
-            raise ProtocolError("invitation_over", _END_MESSAGES["used"], why="used")
+        elif claims.identity[-GUEST_LETTERS:] not in invitation.guests:
+            if invitation.used == invitation.record.uses:
+                raise ProtocolError("invitation_over", _END_MESSAGES["used"], why="used")
+            if self._has_banned_guest(invitation.id, invitation.record.room):
+                raise ProtocolError("room_locked", "new guests of this invitation need approval", mode="knock")
 
     def delays_join(self, claims: Claims) -> bool:
         """Return whether `count_guest` has to wait for the disk."""

@@ -139,10 +139,12 @@ def test_revocation_reaches_the_role_and_the_links_on_the_other_side_of_a_partit
     parted = Parted("owner here", "owner there")
     cluster, home, host = parted.cluster, parted.sides[other][1], f"owner {side}"
     link = parted.people[host].call("createInvitation", role="moderator")
+    enter(cluster, home, link, "holder")
     parted.part()
     parted.people[host].call("revokeInvitation", id=link["id"])
     spare = enter(cluster, home, link, "holder").call("createInvitation", role="moderator")
-    enter(cluster, home, spare, "friend")
+    if other == "here":  # a minority admits no newcomers
+        enter(cluster, home, spare, "friend")
     parted.mend()
     cluster.advance(10.0)
     assert "moderator" not in parted.roster().values()

@@ -215,6 +215,20 @@ def test_last_place_that_both_sides_have_given_away_stays_with_the_earlier_newco
     assert call.repair().keys() == {"eve"}
 
 
+@pytest.mark.parametrize("cut_off", ["owner", "successor"])
+def test_banned_guest_does_not_stay_with_a_new_tab_on_the_other_side(cut_off: str) -> None:
+    call = Call(Cluster("a", "b"), cut_off)
+    code = call.host.call("createInvitation")["code"]
+    call.cut()
+    call.enter("guest", call.here, f"{code}~a-good-guest")
+    call.host.call("kickUser", peer=call.enter("eve", call.here, f"{code}~first-tab").peer, ban={"ttlS": 3600})
+    call.cluster.advance(1.0)
+    call.enter("eve", call.there, f"{code}~second-tab")
+    reasons = call.repair()
+    assert reasons.keys() == {"eve"}
+    assert "approval" in reasons["eve"]
+
+
 def test_seats_in_the_copy_of_a_stalled_owner_displace_no_newcomer() -> None:
     call = Call(Cluster("a", "b", "c"), "owner")
     call.host.call("updateRoom", maxPeers=2)
