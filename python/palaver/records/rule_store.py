@@ -214,8 +214,9 @@ class RuleStore:
         if not _covers(rules.table, table):
             if record.saved is not None:
                 self.sessions.rules.merge_standings(room, self._standings_of(record), table)
-            absent = sorted(identity for identity in record.members if _is_awaited(room, identity))
-            rules.await_returns(absent, self._return_deadline(room.id, record))
+            if room.lock is None or record.lock is not None:  # otherwise the members may have entered despite the lock
+                absent = sorted(identity for identity in record.members if _is_awaited(room, identity))
+                rules.await_returns(absent, self._return_deadline(room.id, record))
             self._schedule_of(room).may_have_copy |= self._has_lost_node()
             self.sessions.rules.merge(room, table)
 

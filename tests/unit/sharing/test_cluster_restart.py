@@ -229,6 +229,17 @@ def test_decision_that_only_crashed_nodes_have_merges_with_a_later_one_of_the_fi
     assert cluster.rules_at("c") == ("observer", "presenter", {"title": "Plenum"}, 7)
 
 
+def test_record_without_the_lock_lets_none_of_its_participants_into_the_locked_room() -> None:
+    cluster = Meeting()
+    cluster.shut_down("a", "b", "c")
+    cluster.ledgers["a"] = MemoryBanStorage()
+    cluster.boot("a")
+    cluster.enter_at("a", "olga", role="owner").call("lockRoom")
+    cluster.boot("bc")
+    with pytest.raises(Refusal, match="room_locked"):
+        cluster.rejoin("a", "paul")
+
+
 @pytest.mark.parametrize("closes_pages", [False, True])
 def test_rules_of_an_ended_meeting_do_not_merge_into_the_rules_of_the_next(closes_pages: bool) -> None:
     cluster = Meeting(is_locked=True)
