@@ -82,7 +82,7 @@ export interface BanBody {
 }
 export interface BanResult {
     ban: BanView;
-    /** Number of sessions ended on this node. */
+    /** Number of ended sessions, at the nodes that have answered. */
     ended: number;
 }
 export interface BanView {
