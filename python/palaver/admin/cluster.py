@@ -38,7 +38,7 @@ class ClusterAdmin(Protocol):
     async def leave(self) -> LeaveView: ...
     async def force_leave(self, node_id: str) -> ForceLeaveView: ...
     def dismiss_voter(self, name: str) -> bool:
-        """Remove a missing voter if the majority is lost, and return whether that voter no longer counts."""
+        """Give up a missing voter, and return whether that voter no longer counts."""
 
 
 class ClusterApi:

@@ -33,13 +33,13 @@ def force_leave(
     Example: palaver force-leave node-b node-c
     """
     node = find_node(url, admin_token, state_dir)
-    members = node.members()
+    members, view = node.members(), node.get("/v1/cluster")
     if len(member) > 1:
-        _check_names(member, members, node.get("/v1/cluster").get("missingVoters", ()))
+        _check_names(member, members, view.get("missingVoters", ()))
     outcomes = [_force_leave(node, members, name) for name in member]
     results, lines = [outcome.result for outcome in outcomes], [line for outcome in outcomes for line in outcome.lines]
     print_result(results[0] if len(results) == 1 else {"members": results}, "\n".join(lines), json=json)
-    if any(outcome.lost_vote for outcome in outcomes) and not json:
+    if any(outcome.lost_vote for outcome in outcomes) and not (json or view.get("leader")):
         print_error(f"palaver: the voters are now {', '.join(node.get('/v1/cluster').get('voters', ()))}")
         print_error("palaver: a removed machine that runs without reaching this one may grant the same leases")
     if not all(outcome.lost_vote or outcome.is_gone for outcome in outcomes):

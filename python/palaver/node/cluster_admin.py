@@ -225,7 +225,7 @@ class NatsClusterAdmin:
 
 
 def _dismiss_member(membership: Membership, majority: Majority | None, node_id: str) -> ForceLeaveView:
-    """Remove a member's machine from the voters if the majority is lost, and return the member's status."""
+    """Give up the vote of a member's machine if it is missing, and return the member's status."""
     if (member := membership.member(node_id)) is None:
         return ForceLeaveView(node_id, "dead")
     machine = member.name.removesuffix("-1")  # only the first worker votes
@@ -235,7 +235,7 @@ def _dismiss_member(membership: Membership, majority: Majority | None, node_id: 
 
 def _raise_unsupported() -> NoReturn:
     message = "this command needs gossip, but the nodes communicate over NATS (cluster.nats): stop the node instead"
-    message += "; force-leave only removes a missing voter after the loss of the majority"
+    message += "; force-leave only removes a missing voter that no spare machine replaces"
     raise ProtocolError("wrong_state", message)
 
 

@@ -66,6 +66,8 @@ def advise_on_votes(node: NodeParts, majority: Majority) -> str:
             f"only if those have stopped, run `palaver force-leave {shlex.join(removable)}` here, because a removed "
             "machine that still runs may grant the same leases"
         )
+    elif removable and not majority.voter.expected_machines:
+        steps.append(f"replace a machine that is gone, or run `palaver force-leave {shlex.join(removable)}`")
     elif removable:
         steps.append("replace a machine that is gone, or lower cluster.expected_machines at all nodes")
     return "; ".join(steps)

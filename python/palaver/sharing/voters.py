@@ -73,7 +73,7 @@ def voters_among(machines: int) -> int:
 def count_voters(current: int, candidates: int, awaited: int, expected: int) -> int:
     """Return the number of voters that a cluster should have.
 
-    `awaited` voters have stopped a moment ago. One of three keeps its vote, so that any two machines suffice during a restart.
+    `awaited` voters have failed, or have stopped a moment ago. One of three keeps its vote, so that any two machines suffice.
     """
     if candidates == 2 and awaited:
         expected = max(expected, 3)

@@ -258,6 +258,8 @@ class ConsensusStatus(Message, frozen=True):
     """Reason why the sender cannot store votes in time. The sender still answers heartbeats."""
     write_seconds: float = 0.0
     """Duration of the sender's last write, in whole tenths of a second. Only sent during an election."""
+    given_up: tuple[int, ...] = ()
+    """Missing voters that need not keep their votes, by the word of the sender's operator."""
 
 
 class RaftMessage(Message, frozen=True):

@@ -80,6 +80,42 @@ def test_the_voters_shrink_after_a_while_but_not_below_the_expected_number(expec
     assert len(voters(cluster, "a")) == count
 
 
+@pytest.mark.parametrize("restarts", [False, True])
+def test_any_two_of_three_machines_grant_leases_long_after_one_has_crashed(restarts: bool) -> None:
+    cluster = Cluster(*"abc")
+    cluster.kill("c", with_machine=True)
+    cluster.advance(NOTICE_SECONDS)
+    for name in "ab" * restarts:
+        cluster.kill(name)
+        cluster.start(name)
+    cluster.advance(3 * REMOVAL_SECONDS)
+    cluster.kill(leader(cluster), with_machine=True)
+    cluster.start("c")
+    claimant = Claimant(cluster, "c")
+    cluster.advance(10)
+    assert claimant.is_holder
+
+
+@pytest.mark.parametrize("is_leader", [False, True])
+def test_the_operator_gives_up_a_crashed_third_voter_at_either_node(is_leader: bool) -> None:
+    cluster = Cluster(*"abc")
+    cluster.kill("c")
+    cluster.advance(2 * REMOVAL_SECONDS)
+    name = leader(cluster) if is_leader else cluster.others(leader(cluster))[0]
+    assert majority_at(cluster, name).dismiss("c")
+    cluster.advance(1)
+    assert [(len(voters(cluster, name)), majority_at(cluster, name).lost_votes) for name in "ab"] == [(1, [])] * 2
+
+
+def test_the_last_machine_gets_all_votes_if_the_second_stops_after_a_crash_of_the_third() -> None:
+    cluster = Cluster(*"abc")
+    cluster.kill("c")
+    cluster.advance(2 * REMOVAL_SECONDS)
+    stop_orderly(cluster, "b")
+    cluster.advance(NOTICE_SECONDS)
+    assert (voters(cluster, "a"), majority(cluster)) == ("a", {"a"})
+
+
 def test_nodes_that_join_the_smaller_side_give_it_no_majority() -> None:
     cluster = Cluster(*"abc")
     split(cluster, "c")

@@ -236,7 +236,7 @@ def test_a_vote_does_not_wait_behind_a_burst_of_other_writes() -> None:
 
 
 def test_a_vote_stays_lost_after_the_voters_have_shrunk_unless_its_machine_was_stopped_or_dismissed() -> None:
-    cluster = Cluster(*"abc")
+    cluster = expecting(2)(*"abc")
     cluster.kill("c")
     cluster.advance(15)
     assert (len(voters(cluster, "a")), lost_votes(cluster)) == (1, {(("c", "unreachable"),)})

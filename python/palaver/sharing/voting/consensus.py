@@ -67,6 +67,8 @@ class Consensus:
         self.leader_id = self.leader_term = 0
         self.is_leaving = False
         self.has_met_other_machine = False
+        self.given_up_here: set[int] = set()
+        """Missing voters that the operator has given up at this node, while the cluster had a majority."""
         self.doubtful_until = -math.inf
         """Time until which a lease may run that the log lacks, because a voter may have started from a backup."""
         self.leaderless_since = self.clock()
@@ -113,6 +115,11 @@ class Consensus:
         """Missing voters whose machines are linked under another id, because they have discarded or restored their logs."""
         lineages = set(map(lineage_of, self.present))
         return {voter for voter in self.missing if lineage_of(voter) in lineages}
+
+    @property
+    def given_up(self) -> set[int]:
+        """Voters that the operator has given up at this node or at a linked one."""
+        return self.given_up_here.union(*(status.given_up for status in self.statuses.values()))
 
     @property
     def answering(self) -> set[int]:
@@ -226,6 +233,7 @@ class Consensus:
             log_state=self._log_state(),
             disk_problem=self.store.problem if self.voter.is_first_worker else "",
             write_seconds=int(self.store.write_seconds * 10) / 10 if self.log and self.leader is None else 0.0,
+            given_up=tuple(sorted(self.given_up_here)),
         )
 
     def _log_state(self) -> str:
@@ -272,6 +280,8 @@ class Consensus:
             peers = {status.voter: member for member, status in members.items() if status.has_log}
             self.log.set_peers(peers)
         self._find_leader(members | {self.links.me: self._own_status()})
+        if self.given_up_here:
+            self.given_up_here &= self.missing.keys()
 
     def _find_leader(self, statuses: dict[NodeIncarnation, wire.ConsensusStatus]) -> None:
         """Set the leader, and take its list of voters. Without a leader, take the latest list that anybody has."""

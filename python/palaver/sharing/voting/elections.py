@@ -11,7 +11,7 @@ from palaver.sharing.voting.consensus import Consensus
 from palaver.sharing.voting.raft_log import RaftLog
 
 REMOVAL_SECONDS: Final = 10.0
-"""Time for which one of three voters keeps its vote while it is away, in seconds, unless a spare machine can take the vote."""
+"""Time for which one of three voters keeps its vote after a stop, in seconds, unless a spare machine can take the vote."""
 DEPARTURE_SECONDS: Final = 0.25
 """Time after a machine's departure in which the voters stay, in seconds. A cluster whose nodes all stop together thus keeps its
 voters, and any majority of them can start it again."""
@@ -38,6 +38,8 @@ class Elections:
         self.wanted: Group = {}
         """Machines that should vote."""
         self._absent_since: dict[int, float] = {}
+        self._stopped: set[int] = set()
+        """Voters that have announced their stop, and have not returned."""
         self._candidates: set[int] = set()
         self._next_change_at = -math.inf
         self._changing: RaftLog | None = None
@@ -88,6 +90,17 @@ class Elections:
     def _awaited(self) -> int:
         return sum(self._clock() < since + REMOVAL_SECONDS for since in self._absent_since.values())
 
+    def is_kept(self, voter: int) -> bool:
+        """Return whether a voter has its place only because it has failed, and would have lost that place after a stop."""
+        is_overdue = self._clock() >= self._absent_since.get(voter, math.inf) + REMOVAL_SECONDS
+        return is_overdue and voter in self.wanted and not self._consensus.voter.expected_machines
+
+    def _count_failed(self) -> int:
+        """Return how many absent voters nobody has removed on purpose. With cluster.expected_machines, that number decides."""
+        if not self._absent_since or self._consensus.voter.expected_machines:
+            return 0
+        return len(self._absent_since.keys() - self._stopped - self._consensus.given_up)
+
     def _choose(self, now: float) -> None:
         consensus = self._consensus
         candidates, current = consensus.candidates, consensus.groups[-1] if consensus.groups else {}
@@ -95,13 +108,16 @@ class Elections:
             self._next_change_at = now + DEPARTURE_SECONDS
         self._candidates = set(candidates)
         self._absent_since = {voter: self._absent_since.get(voter, now) for voter in current if voter not in candidates}
+        leaving = {voter for voter, status in consensus.present.items() if status.is_leaving}
+        self._stopped = (leaving | (self._stopped - consensus.present.keys())) & current.keys()
         names = {candidate.name for candidate in candidates.values()}
 
         def unlikeliness_of_return(voter: int) -> tuple[bool, bool, float]:
             return voter not in consensus.present, current[voter] in names, -self._absent_since.get(voter, now)
 
         ordered = {voter: current[voter] for voter in sorted(current, key=unlikeliness_of_return)}
-        count = count_voters(len(current), len(candidates), self._awaited(), consensus.voter.expected_machines)
+        awaited = self._awaited() or self._count_failed()
+        count = count_voters(len(current), len(candidates), awaited, consensus.voter.expected_machines)
         self.wanted = choose_voters(count, ordered, candidates, consensus.leader_id) if candidates else current
 
     def _have_logs(self) -> bool:

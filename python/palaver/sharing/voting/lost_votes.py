@@ -50,8 +50,9 @@ class LostVotes:
     def refresh(self) -> None:
         consensus = self._consensus
         for name, count in [*self._vanished.items()]:
+            is_given_up = any(consensus.missing.get(voter) == name for voter in consensus.given_up)
             is_replaced = name not in consensus.missing.values() and len(consensus.voters) >= count
-            if is_replaced or any(status.name == name for status in consensus.present.values()):
+            if is_replaced or is_given_up or any(status.name == name for status in consensus.present.values()):
                 self.forget(name)
 
     def find(self) -> list[LostVote]:

@@ -348,14 +348,26 @@ class Majority:
     # --- the loss of a majority ---
 
     def dismiss(self, name: str) -> bool:
-        """Stop counting the missing voters with this name, if the majority is lost. Return whether the name no longer counts."""
+        """Stop counting the missing voters with this name. Return whether this command has taken their votes.
+
+        While there is a majority, the leader removes them like stopped ones, and so heeds cluster.expected_machines.
+        """
         self._lost_votes.forget(name)
         is_missing = not self._is_unanimous and name in self.consensus.missing.values()
+        if is_missing and not self.is_minority:
+            return self._give_up(name) or self._recovery.has_replaced(name)
         if not (self.is_minority and self.consensus.candidates and is_missing) or self._why_outside:
             return self._recovery.has_replaced(name)
         self._recovery.dismiss(name)
         self._update()
         return True
+
+    def _give_up(self, name: str) -> bool:
+        voters = {voter for voter, other in self.consensus.missing.items() if other == name}
+        was_kept = any(map(self._elections.is_kept, voters))
+        self.consensus.given_up_here |= voters
+        self._update()
+        return was_kept
 
     def _forget_leases(self) -> None:
         self._requests.fail_all()
