@@ -33,7 +33,7 @@ MONTH = 30 * DAY
 CERTIFICATE_SECONDS = 90 * DAY
 """Lifetime of a certificate from Let's Encrypt."""
 TICKET_SECONDS = 365 * DAY
-"""Lifetime of a node ticket, as docs/production.md gives it."""
+"""Lifetime of the node tickets that release 0.8 issued by default."""
 WARNING_METRIC = re.compile(r'palaver_node_attention\{.*kind="certificate".*\} 1')
 
 
@@ -172,8 +172,17 @@ async def check_expiry_is_announced(site: Site, expected: float) -> None:
 
 
 @pytest.mark.default_timeouts
-async def test_cluster_warns_a_month_before_its_tickets_expire_and_is_renewed_in_time_or_late(site: Site) -> None:
+async def test_cluster_serves_calls_after_a_stop_of_two_years(site: Site) -> None:
     await site.install()
+    await ask(site, "a", "/v1/bans", """--json '{"identity": "mallory"}'""")
+    link = await site.machines["a"].run(f"palaver invite demo --ttl never --page https://{DOMAIN}/")
+    await restart_ahead(site, TWO_YEARS)
+    await check_cluster_serves(site, invitation_code(link), TWO_YEARS)
+
+
+@pytest.mark.default_timeouts
+async def test_cluster_warns_a_month_before_its_tickets_expire_and_is_renewed_in_time_or_late(site: Site) -> None:
+    await site.install(one_year := f"--ttl {TICKET_SECONDS // DAY}d")
     first_expiry = time.time() + TICKET_SECONDS
     first = site.machines["a"]
     await ask(site, "a", "/v1/bans", """--json '{"identity": "mallory"}'""")
@@ -183,7 +192,7 @@ async def test_cluster_warns_a_month_before_its_tickets_expire_and_is_renewed_in
     await restart_ahead(site, TICKET_SECONDS - MONTH)
     await check_expiry_is_announced(site, first_expiry)
     for name in NODES:
-        await site.renew_invitation(name, is_running=True)
+        await site.renew_invitation(name, is_running=True, invite_options=one_year)
     await check_cluster_serves(site, guest_code, TICKET_SECONDS - MONTH)
 
     await restart_ahead(site, TWO_YEARS)  # a month after the renewed tickets have expired

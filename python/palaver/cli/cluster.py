@@ -97,7 +97,9 @@ def invite(
             help="Public key of the node (`palaver cluster id`), or the keys of its workers. The token then contains no secret.",
         ),
     ] = None,
-    ttl: Annotated[str, typer.Option(help="Duration of the membership: 90d, 365d.")] = "365d",
+    ttl: Annotated[
+        str, typer.Option(help="Duration of the membership, such as 90d. The default is 100 years.")
+    ] = "36500d",
     workers: Annotated[
         str, typer.Option(metavar="N|auto", help="Admit a machine with up to this many workers; auto: 64.")
     ] = "1",
@@ -123,7 +125,7 @@ def invite(
     Examples:
       palaver cluster invite --name b --seed 192.0.2.1:7882 > b.token
       palaver cluster invite --name c --workers auto > c.token
-      palaver cluster invite --key $(palaver cluster id) --ttl 90d
+      palaver cluster invite --key $(palaver cluster id)
     """
     from palaver.core import node_id_of
     from palaver.settings.cluster_rules import parse_seed

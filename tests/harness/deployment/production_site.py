@@ -72,11 +72,11 @@ class Site(NamedTuple):
     webhooks: list[dict[str, Any]]
     """Events with a valid signature that the application has received."""
 
-    async def install(self) -> str:
+    async def install(self, invite_options: str = "") -> str:
         """Run the commands of the page up to its first call, and return the link for guests."""
         collect, invite, start_node, start_nginx, check, _ = code_blocks(PAGE, "sh")
         await self.computer.run(collect)
-        await self.computer.run(invite)
+        await self.computer.run(invite.replace("cluster invite", f"cluster invite {invite_options}"))
         first, *others = machines = self.machines.values()
         await first.run(start_node)  # returns although the node waits for the other machines
         await first.run("curl -si http://10.0.0.11:7881/readyz | grep 503")
@@ -91,12 +91,12 @@ class Site(NamedTuple):
         for machine in self.machines.values():
             await wait_until(partial(_has_all_members, machine))
 
-    async def renew_invitation(self, name: str, *, is_running: bool = False) -> None:
+    async def renew_invitation(self, name: str, *, is_running: bool = False, invite_options: str = "") -> None:
         """Run the page's steps that renew the invitation of one node."""
         steps = (ROOT / PAGE).read_text().partition("## Renewing the invitations")[2]
         print_key, invite, reload, restart = re.findall(r"`([^`]+)`$", steps, re.MULTILINE)
         key = await self.machines[name].run(print_key)
-        invitation = await self.computer.run(f"{invite.replace('KEY', key.strip())} 2>/dev/null")
+        invitation = await self.computer.run(f"{invite.replace('KEY', key.strip())} {invite_options} 2>/dev/null")
         file = "/var/lib/palaver/invitation" if is_running else "/etc/palaver/secrets/cluster.invitation"
         await self.machines[name].run(f"echo '{invitation}' > {file}; {reload if is_running else restart}")
 
