@@ -305,11 +305,13 @@ STORED_FILES = [
 TRANSIENT_FILES = ("*lock", "*.sqlite-wal", "*.sqlite-shm", "*.sqlite-journal", "*.new", ".*.[0-9]*", "*/.*.[0-9]*")
 """Patterns of locks, of the companions of databases, and of files that are being written under a temporary name."""
 FILES_OF_0_6 = ("voters", "machine-id")
+FILES_ON_LOOPBACK = ("cluster/user-only",)
+"""Empty files of a node without credentials. The nodes of the fixtures have invitations."""
 
 
 def unlisted_files(state: Path) -> list[str]:
     """Return the files of a state directory that `STORED_FILES` lacks."""
-    patterns = (*(row.pattern for row in STORED_FILES), *TRANSIENT_FILES, *FILES_OF_0_6)
+    patterns = (*(row.pattern for row in STORED_FILES), *TRANSIENT_FILES, *FILES_OF_0_6, *FILES_ON_LOOPBACK)
     names = (str(file.relative_to(state)) for file in state.rglob("*") if file.is_file())
     return [
         name for name in names if not any(fnmatch(name, path) or fnmatch(name, f"node-*/{path}") for path in patterns)

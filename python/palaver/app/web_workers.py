@@ -8,10 +8,8 @@ from __future__ import annotations
 
 import asyncio
 import fcntl
-import hmac
 import logging
 import os
-import tempfile
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import ExitStack, asynccontextmanager, suppress
@@ -28,12 +26,12 @@ from palaver.cluster import ClusterMember
 from palaver.errors import StartError
 from palaver.forks import parent_only
 from palaver.gossip.invitation import invite_founding_node
+from palaver.gossip.user_secret import user_directory, user_secret
 from palaver.net.listening import reserve_port
 from palaver.node import SignalingNode
 from palaver.node.state_lock import StateLock, can_lock
 from palaver.rooms.session_manager import MAX_GRACE_EXTENSION_SECONDS
 from palaver.settings import Settings, Worker
-from palaver.settings.domain import read_or_create_secret
 from palaver.settings.workers import gossip_port
 from palaver.tasks import cancel_and_wait
 
@@ -68,10 +66,7 @@ class WebWorker:
         self._record = WorkerRecord(0)
         self._silent_since: dict[str, float] = {}
         """Times since which other workers have had no link with this one, by node id."""
-        self._directory = directory = Path(tempfile.gettempdir(), f"palaver-{os.geteuid()}")
-        directory.mkdir(mode=0o700, exist_ok=True)
-        if directory.lstat().st_uid != os.geteuid() or directory.lstat().st_mode & 0o077:
-            raise StartError(f"{directory} is not private to this user: remove it, or set TMPDIR to another directory")
+        self._directory = directory = user_directory()
         stack.callback(os.close, descriptor := os.open(directory, os.O_RDONLY))
         fcntl.flock(parent_only(descriptor), fcntl.LOCK_SH)  # systemd-tmpfiles does not clean up a locked directory
         _ordinals.add(ordinal := next(number for number in count() if number not in _ordinals))
@@ -79,8 +74,7 @@ class WebWorker:
         self._group = f"{self._master.pid}-{ordinal}"
         with suppress(OSError):  # adds the master's start time, because process ids are reused
             self._group += f"-{start_ticks(self._master.pid)}"
-        user_key = read_or_create_secret(directory / "key/secret")
-        self.secret = hmac.digest(user_key.encode(), self._group.encode(), "sha256")
+        self.secret = user_secret(self._group)
         """Secret of this master's workers, which also outlasts the replacement of an only worker."""
 
     async def claim(self, settings: Settings) -> Worker | None:

@@ -18,9 +18,12 @@ from palaver.errors import SettingsError
 from palaver.gossip.identity import Credentials, IdentityStore
 from palaver.gossip.invitation import Invitation, MissingInvitation, invite_by_secret, read_invitation
 from palaver.gossip.notice import AuthorityKeysUpdate, NoticeError, read_notice
+from palaver.gossip.user_secret import loopback_cluster_secret
+from palaver.net.outgoing import is_loopback
 from palaver.settings.groups import ClusterSettings
 from palaver.storage.disk_access import DiskAccess, DiskTimeoutError
 from palaver.storage.disk_threads import DiskThreads
+from palaver.storage.private_file import write_private
 
 _log = logging.getLogger(__name__)
 T = TypeVar("T")
@@ -28,6 +31,8 @@ T = TypeVar("T")
 RENEWAL_FILE: Final = "invitation"
 """Name of the file in the state directory from which a start or a reload takes a newer ticket. The variables of a container
 and the credentials of a systemd service cannot change while the node runs."""
+USER_ONLY_FILE: Final = "user-only"
+"""Name of an empty file beside the key of a node on loopback, which marks that its members all have the user's secret."""
 MAX_PENDING_NOTICES: Final = 1_024
 """Maximum number of authority messages that are buffered because their signing key is not known yet. Enough for the ticket
 renewals of a large cluster, and below 1 MiB."""
@@ -45,7 +50,7 @@ class NodeCredentialManager:
     def __init__(self, settings: ClusterSettings, directory: Path | None, *, renews: bool = True) -> None:
         """Read the credentials of this node. Raises SettingsError if they are missing, expired or invalid.
 
-        With `renews`, first store a newer ticket from RENEWAL_FILE.
+        With `renews`, first store a newer ticket from RENEWAL_FILE. Without, the holder is only for inspection.
         """
         self._settings = settings
         self._pending_notices: deque[bytes] = deque(maxlen=MAX_PENDING_NOTICES)
@@ -53,9 +58,15 @@ class NodeCredentialManager:
         self._queued = 0
         self._store = IdentityStore(directory) if directory is not None else None
         self.directory = None if self._store is None else self._store.directory
+        uses_user_secret = renews and _is_open_on_loopback(settings)
         with DiskAccess(directory or ""):
+            self._secret = loopback_cluster_secret() if uses_user_secret else settings.secret
             self.keys, stored = self._load_identity(settings.invitation)
-        needs_ticket = settings.admission == "authorities" or bool(settings.invitation or settings.secret)
+            self.admits_ticketless = uses_user_secret and self._may_have_ticketless_members()
+            """Whether the members may still run release 0.8, which shows no ticket on loopback. Any node is then admitted."""
+            if uses_user_secret and not self.admits_ticketless:
+                self.require_tickets()
+        needs_ticket = settings.admission == "authorities" or bool(settings.invitation or self._secret)
         self.credentials: Credentials | None = stored if needs_ticket else None
         if needs_ticket and stored is None:
             raise SettingsError(
@@ -70,6 +81,24 @@ class NodeCredentialManager:
                 f"invite --key {self.keys.public_key.hex()}`, saved as the file `{RENEWAL_FILE}` in its state directory"
             )
 
+    def _may_have_ticketless_members(self) -> bool:
+        directory = self.directory
+        return directory is not None and (directory / "view").exists() and not (directory / USER_ONLY_FILE).exists()
+
+    def require_tickets(self) -> None:
+        """End `admits_ticketless`, also for later processes. Blocks, and raises SettingsError if that cannot be stored."""
+        self.admits_ticketless = False
+        if self.directory is not None and not (self.directory / USER_ONLY_FILE).exists():
+            write_private(self.directory / USER_ONLY_FILE, b"")
+
+    @property
+    def secret_advice(self) -> str:
+        """Remedy for nodes that refuse each other's tickets, or an empty string if this node's ticket is not from a secret."""
+        advice = "give all nodes the same cluster.secret"
+        if self._secret and not self._settings.secret:
+            return f"run all nodes as the same user with the same TMPDIR, or {advice}"
+        return advice if self._secret else ""
+
     def _renew_from(self, file: Path) -> None:
         try:
             self.renew(read_invitation(f"file:{file}"))
@@ -80,7 +109,7 @@ class NodeCredentialManager:
 
     def _load_identity(self, token: str) -> tuple[KeyManager, Credentials | None]:
         """Return the node's key pair and credentials, from the state directory and the invitation `token`, which may be empty."""
-        if secret := self._settings.secret:
+        if secret := self._secret:
             # These credentials are never stored, so that a changed secret takes effect at the next start.
             keys = KeyManager() if self._store is None else self._store.keys()
             return keys, Credentials.of(invite_by_secret(self._settings.name, secret, keys.public_key))
@@ -116,14 +145,15 @@ class NodeCredentialManager:
     @property
     def kind(self) -> Literal["open", "keys", "authorities"]:
         """Admission mode of the cluster."""
-        if self.credentials is not None:
+        if self.credentials is not None and not self.admits_ticketless:
             return "authorities"
         return "keys" if self._settings.admission == "keys" else "open"
 
     def admission(self) -> dict[str, Any]:
         """Return the admission arguments for ClusterDriver and its `set_admission`."""
         if self.credentials is not None:
-            return {"authorities": list(self.authorities), "ticket": self.credentials.ticket}
+            role = "administrators" if self.admits_ticketless else "authorities"
+            return {role: list(self.authorities), "ticket": self.credentials.ticket}
         if self.kind == "keys":
             keys = [bytes.fromhex(key) for key in self._settings.keys]
             return {"allowed_keys": [*keys, self.keys.public_key], "administrators": list(self.authorities)}
@@ -131,6 +161,8 @@ class NodeCredentialManager:
 
     def reconfigure(self, settings: ClusterSettings) -> None:
         """Apply new lists of keys and authorities after a reload of the settings."""
+        if self._secret and settings.admission == "keys":  # the list replaces the user's secret
+            self._secret, self.credentials = "", None
         self._settings = settings
 
     @property
@@ -184,7 +216,7 @@ class NodeCredentialManager:
                 self._pending_notices.append(payload)
             raise
         credentials = self.credentials
-        if credentials is None or self._settings.secret:
+        if credentials is None or self._secret:
             return ""
         if isinstance(notice, AuthorityKeysUpdate):
             if notice.serial <= credentials.serial:
@@ -206,7 +238,7 @@ class NodeCredentialManager:
         Raises SettingsError if a running node cannot use the invitation, or if the change cannot be saved.
         """
         stored, key = self.credentials, self.keys.public_key
-        if stored is None or self._settings.secret:
+        if stored is None or self._secret:
             return ""
         ticket = invitation.ticket if invitation.public_key == key else invitation.worker_tickets.get(key)
         if ticket is None:
@@ -242,6 +274,11 @@ class NodeCredentialManager:
         if self._store is not None:
             self._store.save(credentials)
         self.credentials = credentials
+
+
+def _is_open_on_loopback(settings: ClusterSettings) -> bool:
+    has_credentials = settings.admission != "open" or settings.invitation or settings.secret
+    return not has_credentials and bool(settings.nats or is_loopback(settings.host))
 
 
 def log_notice_error(outcome: asyncio.Future[None]) -> None:

@@ -50,7 +50,7 @@ class MemberAdmission:
 
     @property
     def requires_tickets(self) -> bool:
-        return self._keeper.credentials is not None
+        return self._keeper.kind == "authorities"
 
     def sender_of(self, greeting: Greeting) -> NodeIncarnation:
         """Return the claimed sender of a greeting, without verification. Raises CoreError for a greeting of another cluster."""

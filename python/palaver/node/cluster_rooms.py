@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import ipaddress
+import logging
 import random
 import time
 from collections.abc import Callable
@@ -13,6 +14,7 @@ from pathlib import Path
 from typing import Final, TypeVar
 
 from palaver.core import events
+from palaver.errors import SettingsError
 from palaver.gateway import ClientGateway
 from palaver.links.port import NO_OWNER, NodeIncarnation
 from palaver.links.tcp import ClusterLinks
@@ -20,7 +22,7 @@ from palaver.net.turn_share import TurnShare
 from palaver.node.membership import InterNodeLinks, Membership, host_of, links_of, machines_of
 from palaver.node.worker_handoff import WorkerHandoff
 from palaver.observe.load import Load
-from palaver.settings import Settings
+from palaver.settings import LiveSettings, Settings
 from palaver.settings.addresses import url_host
 from palaver.settings.workers import Worker
 from palaver.sharing.media.hosted_media import EngineFactory, MediaRpcServer
@@ -29,12 +31,13 @@ from palaver.sharing.roster import NodeRoster
 from palaver.sharing.router import DeferredRoomRouter, RoomRouter
 from palaver.sharing.voting.majority import Majority
 from palaver.sharing.voting.voter_store import Voter
-from palaver.sharing.wire import NodeStatus
+from palaver.sharing.wire import USER_TICKETS, NodeStatus
 from palaver.signaling.plane import SignalingPlane
 from palaver.signaling.ports import MediaNode
 from palaver.storage.disk_access import DiskAccess
 from palaver.storage.disk_threads import on_disk
 
+log = logging.getLogger(__name__)
 T = TypeVar("T")
 
 APP_FILE: Final = "requires-app"
@@ -44,6 +47,7 @@ RETRY_SECONDS: Final = 1.0
 LAST_HANDOVER_SECONDS: Final = 2.0
 """Maximum time that a stopping node waits for another machine to take over its vote, in seconds."""
 POLL_SECONDS: Final = 0.005
+UPGRADE_POLL_SECONDS: Final = 0.1
 TRANSLATION_SHARE_SECONDS: Final = 0.025
 """Time of each turn of the event loop in which this node translates SDP for other media nodes, in seconds."""
 LIVING: Final = ("alive", "suspect")
@@ -178,6 +182,17 @@ class RoomRouterDriver:
     def why_not_joined(self) -> str | None:
         """Return why this node has never had the records of its cluster, or None once it has joined."""
         return self.router.majority.why_not_joined() if self.has_started else "this node is starting"
+
+    async def require_tickets_after_upgrade(self, settings: LiveSettings) -> None:
+        """Admit only the nodes of this user as soon as no running member lacks a ticket because of its release."""
+        roster, keeper = self.router.roster, self._cluster.keeper
+        while not roster.has_answers or roster.has_member_without(USER_TICKETS):  # noqa: ASYNC110
+            await asyncio.sleep(UPGRADE_POLL_SECONDS)
+        try:
+            await keeper.run_on_thread(keeper.require_tickets, lambda _: None)
+        except (SettingsError, OSError) as error:
+            log.warning("the end of the upgrade cannot be stored: %s", error)
+        self._cluster.reconfigure(settings.tree.cluster)
 
     def _other_nodes(self) -> list[events.Member]:
         """Return the other members that support links, whatever their status."""

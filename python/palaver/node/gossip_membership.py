@@ -25,6 +25,7 @@ from palaver.gossip.seed_filter import other_nodes
 from palaver.links.identity_query import REPLACED, IdentityAnswer, IdentityQueries, TwinReplacement
 from palaver.links.port import NodeIncarnation
 from palaver.links.tcp import ClusterLinks
+from palaver.net.outgoing import is_loopback
 from palaver.settings import ClusterSettings
 from palaver.settings.cluster_rules import parse_advertised
 from palaver.settings.workers import Worker
@@ -157,12 +158,13 @@ class GossipMembership(ClusterMember):
 
     def why_alone(self) -> str | None:
         reason = super().why_alone()
+        if reason is None and self._unknown_names.allows_founding:  # a name for the ready replicas would list this one
+            reason = f"alone, and perhaps a second cluster, as no seed has an address ({'; '.join(self.bootstrap.failures[:1])})"
         # New addresses of seeds make the engine join again, and those seeds may all be silent.
         return None if reason and self._has_other_machine(self.members()) else reason
 
     def _explain_refusal(self, seed: str, reason: str) -> str:
-        has_other_secret = self.settings.secret and reason in SECRET_REFUSALS
-        cure = ": give all nodes the same cluster.secret" if has_other_secret else ""
+        cure = f": {self.keeper.secret_advice}" if self.keeper.secret_advice and reason in SECRET_REFUSALS else ""
         return f"the seed {seed} refuses this node, because {reason}{cure}"
 
     def _handle(self, event: events.Event) -> None:
@@ -194,7 +196,11 @@ class GossipMembership(ClusterMember):
     def may_found_soon(self) -> bool:
         if self._unknown_names.allows_founding or self._has_seed_without_rooms():
             return True
-        return not self._has_seeds or (self._listens_since is not None and not (self._join_problems or self._refusals))
+        if (
+            not self._has_seeds
+        ):  # beyond loopback, this may be a rebuilt machine whose cluster does not know its address
+            return is_loopback(self.settings.host)
+        return self._listens_since is not None and not (self._join_problems or self._refusals)
 
     def _has_seed_without_rooms(self) -> bool:
         """Return whether a seed has answered that is no node, such as a program of the core. That seed founds nothing."""
@@ -209,6 +215,8 @@ class GossipMembership(ClusterMember):
                 f"a lookup has failed ({'; '.join(self.bootstrap.failures[:1])}), and this node founds a cluster if the "
                 f"name has no address for {UNKNOWN_NAME_SECONDS:g} s"
             )
+        if not (self.may_found_soon or self._has_seeds):
+            return "cluster.seeds is empty, and no other machine has contacted this one"
         if not self.may_found_soon:
             failures = (f"a lookup has failed ({failure})" for failure in self.bootstrap.failures)
             causes = (*self._join_problems.values(), *self._refusals.values(), *failures)

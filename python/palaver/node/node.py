@@ -255,6 +255,8 @@ class SignalingNode:
             parts.turn.join_cluster()
             parts.tasks.start(self._give_way_to_twin(self.cluster), "displacement")
             parts.tasks.start(warn_of_two_machines(parts.live, self.cluster, self.rooms), "cluster size")
+            if self.cluster.keeper.admits_ticketless:
+                parts.tasks.start(self.rooms.require_tickets_after_upgrade(parts.live), "admission")
         if self.webhooks is not None:
             await start_event_delivery(self.webhooks, parts.admin.events, self.rooms, parts.other_nodes)
             if (worker := parts.worker) and worker.in_web_server and (state_dir := self.settings.node.state_dir):

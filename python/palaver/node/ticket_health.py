@@ -71,7 +71,7 @@ def check_conflicts(node: NodeParts) -> Iterator[HealthIssue]:
             advice = f"for this node and {expired}, all within an hour, {TICKET_ADVICE}"
         yield HealthIssue("ticket", summary, advice, subject="expired")
     if unsigned := _names(conflict for conflict in tickets if conflict.problem not in (None, EXPIRED)):
-        cure = "give all nodes the same cluster.secret" if node.live.tree.cluster.secret else KEY_ADVICE
+        cure = (node.cluster and node.cluster.keeper.secret_advice) or KEY_ADVICE
         summary = "the tickets of running members are not signed by a key that this node trusts"
         yield HealthIssue("ticket", summary, f"this node gets no new link with {unsigned}; {cure}", subject="key")
 

@@ -619,8 +619,8 @@ class ClusterSettings(Struct, frozen=True, forbid_unknown_fields=True):
     ] = ""
     admission: Annotated[
         Literal["open", "keys", "authorities"],
-        "Which nodes may join. open: any, on loopback only; keys: those in cluster.keys; authorities: those with a node ticket "
-        "from one of cluster.authorities.",
+        "Which nodes may join. open: those of the same user, on loopback only; keys: those in cluster.keys; authorities: those "
+        "with a node ticket from one of cluster.authorities.",
     ] = "open"
     keys: Annotated[Texts, "Public keys of the nodes that may join, 64 hex digits each (`palaver cluster id`)."] = ()
     authorities: Annotated[
@@ -670,7 +670,7 @@ class ClusterSettings(Struct, frozen=True, forbid_unknown_fields=True):
     expected_machines: Annotated[
         Annotated[int, Meta(ge=0, le=1_000)],
         "Number of machines that the cluster normally has at least. A new cluster serves clients only when that many have met, "
-        "and a stopped machine keeps its vote. 0: a node may found a cluster alone, and the voters follow the running machines.",
+        "and a stopped machine keeps its vote. 0: a node may found a cluster alone, and only a crashed one keeps its vote.",
     ] = 0
     secret: Annotated[
         Secret,

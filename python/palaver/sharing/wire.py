@@ -32,7 +32,9 @@ CONSENSUS: Final = "consensus"
 """Feature of a node that asks a leader about leases. Members without the feature vote unanimously."""
 ROOM_COUNTERS: Final = "room-counters"
 """Feature of a successor that applies `ReplicatedCounters`."""
-FEATURES: Final = REQUIRED_FEATURES | {CONSENSUS, ROOM_COUNTERS}
+USER_TICKETS: Final = "user-tickets"
+"""Feature of a node that shows a ticket from its user's secret in a cluster on loopback without other credentials."""
+FEATURES: Final = REQUIRED_FEATURES | {CONSENSUS, ROOM_COUNTERS, USER_TICKETS}
 """Additions to this protocol that this release understands. A node must use one that is not required only with members that
 announce it, because earlier releases skip unknown messages silently."""
 TRANSLATED_SDP: Final = "translated-sdp"

@@ -22,6 +22,7 @@ from harness.processes.settings import KEY_ID, LONG_LINK_TIMEOUT_SECONDS, SECRET
 from harness.suite.uses import require
 from harness.suite.waiting import TIMEOUT_SECONDS, poll_until
 from palaver.auth.tokens import mint
+from palaver.gossip.user_secret import loopback_cluster_secret
 from palaver.protocol.types import Role
 
 DEBUG_BUILD = "this node runs a debug build"
@@ -157,6 +158,13 @@ def _has_short_link_timeout(command: Sequence[str | Path], environment: Mapping[
     return float(flags[-1] if flags else environment.get(LINK_TIMEOUT_VARIABLE, 0)) < LONG_LINK_TIMEOUT_SECONDS
 
 
+def _lacks_credentials(settings: str, state: Path) -> bool:
+    """Return whether a node is in a cluster without an invitation, a secret or keys. `settings` has TOML, flags and variables."""
+    is_member = re.search(r"--join|cluster\.enabled=true", settings)
+    has_credentials = re.search(r"(?im)(^|cluster\.|cluster__)(invitation|secret|admission)\b", settings)
+    return bool(is_member and not has_credentials and not (state / "cluster/credentials").exists())
+
+
 def write_settings(directory: Path, more: str = "") -> Path:
     """Write a settings file for a node without media, with the test key."""
     config = directory / "palaver.toml"
@@ -188,6 +196,8 @@ def serving_process(
         require("default_timeouts")
     if tolerates_stalls and python == sys.executable:  # earlier releases lack the setting
         variables = TOLERATES_STALLS | variables
+    if python != sys.executable and _lacks_credentials(" ".join((more, *flags, *variables)), directory / "state"):
+        variables |= {"PALAVER_CLUSTER__SECRET": loopback_cluster_secret()}  # today's nodes have it without a setting
     command = [
         *before,
         *(python, "-m", "palaver.cli", "serve", "--config", write_settings(directory, more), "--json"),

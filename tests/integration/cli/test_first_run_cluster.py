@@ -60,7 +60,7 @@ def prepare_node(tmp_path: Path, cargo: str, command: str = "dev"):
     # A wildcard address counts as beyond loopback.
     settings = ("enabled=true", "host=0.0.0.0", "advertise=127.0.0.1", f"secret={'a secret of the cluster ' * 2}")
     flags = [part for setting in settings for part in ("--set", f"cluster.{setting}")]
-    flags += ("--gossip-port", str(free_port()))
+    flags += ("--gossip-port", str(port := free_port()), "--join", f"127.0.0.1:{port}")
     line = dev_command(tmp_path / "state", *flags, "--set", "media.embedded=false", python=clone.python)
     if command == "serve":
         line[line.index("dev") : line.index("dev") + 1] = "serve", "--config", write_settings(tmp_path)

@@ -17,6 +17,8 @@ from harness.networks.process_talker import SenderScript
 from harness.suite.waiting import wait_until
 from palaver.cluster import ClusterMember
 from palaver.core import CoreError, KeyManager
+from palaver.gossip.invitation import invite_by_secret
+from palaver.gossip.user_secret import loopback_cluster_secret
 from palaver.links import liveness
 from palaver.links.handshake import Handshaker, configure_socket
 from palaver.links.port import NodeIncarnation
@@ -157,7 +159,9 @@ def has_ipv6() -> bool:
 
 async def dial_and_get_refused(cluster: ClusterMember, keys: KeyManager) -> None:
     host, _, port = cluster.address.rpartition(":")
-    stranger = Handshaker(keys, cluster.keeper.cluster, NodeIncarnation(keys.node_id, 1))
+    name = cluster.keeper.cluster
+    ticket = invite_by_secret(name, loopback_cluster_secret(), keys.public_key).ticket
+    stranger = Handshaker(keys, name, NodeIncarnation(keys.node_id, 1), own_ticket=lambda: ticket)
     with socket.create_connection((host, int(port))) as connection:
         configure_socket(connection)
         with pytest.raises((CoreError, ConnectionResetError)):

@@ -163,6 +163,28 @@ def test_a_rolling_upgrade_keeps_calls_running(site: Site, earlier: Path) -> Non
 
 @pytest.mark.release
 @needs_shared_rooms
+def test_a_cluster_on_loopback_is_upgraded_during_a_call_and_then_refuses_other_users(
+    site: Site, earlier: Path
+) -> None:
+    cluster = site.cluster
+    ports = {name: ("--port", str(free_port()), "--set", "media.embedded=false") for name in "abc"}
+    for name in "abc":
+        cluster.start(name, *ports[name], "--set", "cluster.admission=open", python=earlier, **TOLERATES_STALLS)
+    people = [site.call(node, node.name, TODAY) for node in cluster.alive]
+    for name in "abc":
+        cluster.nodes[name].running.stop()
+        cluster.start(name, *ports[name])
+    poll_until(lambda: {node.view()["admission"] for node in cluster.alive} == {"authorities"})
+    poll_until(lambda: len(cluster.nodes["a"].get("/v1/rooms/call/participants")["participants"]) == len(people))
+    for process in people:
+        process.terminate()
+        assert json.loads(process.communicate()[0])["afresh"] == 0, "no client has lost its session"
+    stranger = cluster.start("d", *ports["a"][2:], forms=False, TMPDIR=str(cluster.directory))
+    poll_until(lambda: "refuses this node" in str(stranger.get("/v1/node").get("attention")))
+
+
+@pytest.mark.release
+@needs_shared_rooms
 async def test_quiet_clients_of_both_releases_get_keepalives_and_leave_a_frozen_node(site: Site, earlier: Path) -> None:
     owner = site.invite("a", earlier)
     site.invite(

@@ -36,7 +36,7 @@ def test_node_with_other_credentials_gets_an_answer_only_from_its_twin(tmp_path:
 def test_answer_of_a_node_that_is_not_admitted_is_ignored() -> None:
     asker = queries()
     query, nonce = asker.new_query()
-    data = queries(secret="").answer(query)
+    data = IdentityQueries(NodeCredentialManager(ClusterSettings(host="192.0.2.1"), None)).answer(query)  # admits all
     assert data and asker.read_answer(data, nonce) is None
 
 
