@@ -246,8 +246,7 @@ def find_mistakes(room: object, options: Mapping[str, Any], payload: Mapping[str
 
 def _check_value(path: str, value: object, shape: Any) -> Iterator[str]:
     """Yield a message for each part of a decoded claim that does not fit its part of _SHAPE."""
-    is_in_config = path.startswith("roomConfig.")
-    if shape is None or (value is None and not is_in_config):
+    if shape is None or value is None:
         return
     if isinstance(shape, dict) and isinstance(value, dict):
         prefix = path and f"{path}."
@@ -265,9 +264,7 @@ def _check_value(path: str, value: object, shape: Any) -> Iterator[str]:
             hint = f"; did you mean {suggestion}?" if suggestion else ""
             yield f"{path} must be one of {', '.join(shape)}{hint}"
     elif shape != _type_of(value):
-        # One invalid field makes a node drop the whole claim.
-        subject = f"all of roomConfig because of {path}" if is_in_config else path
-        yield f"nodes ignore {subject}, which must be {shape if isinstance(shape, str) else _type_of(shape)}"
+        yield f"{path} must be {shape if isinstance(shape, str) else _type_of(shape)}"
 
 
 def _type_of(value: object) -> str | None:

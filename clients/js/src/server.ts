@@ -483,16 +483,14 @@ function* findMistakes(given: Grant[], payload: Record<string, any>): Generator<
 
 /** Yield a message for each part of a decoded claim that does not fit its part of SHAPE. */
 function* checkValue(path: string, value: any, shape: any): Generator<string> {
-  const isInConfig = path.startsWith("roomConfig.");
-  if (shape === null || (value === null && !isInConfig)) return;
+  if (shape === null || value === null) return;
   const expected = typeof shape === "string" ? shape : typeOf(shape);
   if (shape instanceof Set) {
     if (shape.has(value)) return;
     const suggestion = typeof value === "string" && closest(value.toLowerCase(), [...shape]);
     yield `${path} must be one of ${[...shape].join(", ")}${suggestion ? `; did you mean ${suggestion}?` : ""}`;
   } else if (expected !== typeOf(value)) {
-    // One invalid field makes a node drop the whole claim.
-    yield `nodes ignore ${isInConfig ? `all of roomConfig because of ${path}` : path}, which must be ${expected}`;
+    yield `${path} must be ${expected}`;
   } else if (expected === "a list") {
     for (const item of value) yield* checkValue(path, item, shape[0]);
   } else if (expected === "an object") {

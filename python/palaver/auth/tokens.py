@@ -223,12 +223,13 @@ T = TypeVar("T")
 _NULL: Final = Raw(b"null")
 _TRUE: Final = Raw(b"true")
 _UNSET_ROLES: Final = (_NULL, Raw(b'""'))
+_EMPTY: Final = (*_UNSET_ROLES, Raw(b"[]"), Raw(b"{}"))
 
 
 class BaseJwtPayload(Struct, kw_only=True):
     """JWT claims as decoded from JSON. `sub` is optional, because tokens of an application's server have no identity.
 
-    Optional claims stay raw JSON, so that unusable values do not invalidate the token.
+    Optional claims stay raw JSON, because other issuers use some of their names for values of other types.
     """
 
     iss: object = None
@@ -251,6 +252,7 @@ class BaseJwtPayload(Struct, kw_only=True):
     kind: Raw = _NULL
     kind_details: Raw = msgspec.field(default=_NULL, name="kindDetails")
     room_config: Raw = msgspec.field(default=_NULL, name="roomConfig")
+    room_preset: Raw = msgspec.field(default=_NULL, name="roomPreset")
     job: Raw = _NULL
     job_id: Raw = _NULL
     worker: Raw = _NULL
@@ -283,7 +285,6 @@ _texts: Final = msgspec.json.Decoder(list[str]).decode
 _display_name: Final = msgspec.json.Decoder(Text).decode
 _attribute_table: Final = msgspec.json.Decoder(Attributes).decode
 _entries: Final = msgspec.json.Decoder(dict[str, Raw]).decode
-_room_config: Final = msgspec.json.Decoder(RoomConfigClaim).decode
 _audiences: Final = msgspec.json.Decoder(str | list[str]).decode
 
 
@@ -327,8 +328,13 @@ def claims_of(
     """
     video = payload.video if isinstance(payload.video, VideoGrants) else VideoGrants()
     can_publish = video.can_publish is not False
-    if video.can_update_own_metadata is not None:
-        can_update_own_metadata = video.can_update_own_metadata
+    name = "" if payload.name is _NULL else _name(payload.name)
+    attributes = {} if payload.attributes is _NULL else _attributes(payload.attributes)
+    if video.agent or payload.kind is not _NULL or payload.kind_details is not _NULL or payload.metadata is not _NULL:
+        attributes |= _livekit_attributes(payload, video)
+    metadata_grant = video.can_update_own_metadata
+    if metadata_grant is None and _has_unusable_value(payload, name, attributes):
+        metadata_grant = False  # the default would let the holder choose what the issuer has meant to sign
     sources = video.can_publish_sources
     grants = Grants(
         room=video.room or "",
@@ -343,7 +349,7 @@ def claims_of(
         hidden=video.hidden is True,
         chaos=payload.chaos == _TRUE,
         diag=payload.diag == _TRUE,
-        can_update_own_metadata=can_update_own_metadata,
+        can_update_own_metadata=can_update_own_metadata if metadata_grant is None else metadata_grant,
         recorder=video.recorder is True,
         agent=video.agent is True,
     )
@@ -355,28 +361,27 @@ def claims_of(
     issued_at = _decode_optional(payload.iat, _seconds) or _issued_at_by_nbf(payload, max_lifetime)
     # Most tokens have few optional claims, and a call for each missing one would double the time of this function.
     decided_at = None if payload.orig_iat is _NULL else _decode_optional(payload.orig_iat, _seconds)
-    attributes = {} if payload.attributes is _NULL else _attributes(payload.attributes)
-    if video.agent or payload.kind is not _NULL or payload.kind_details is not _NULL or payload.metadata is not _NULL:
-        attributes |= _livekit_attributes(payload, video)
+    if payload.room_preset is not _NULL and _read_setting(payload.room_preset, "$.roomPreset"):
+        raise _invalid_claims("nodes have no presets: put the settings into roomConfig", "$.roomPreset")
     return Claims(
         identity=payload.sub or "",
         expires_at=payload.exp,
         key_id=key_id,
         grants=grants,
         role=role,
-        name="" if payload.name is _NULL else _name(payload.name),
+        name=name,
         attributes=attributes,
         issued_at=issued_at,
         token_id="" if payload.jti is _NULL else _decode_optional(payload.jti, _token_id) or "",
         decided_at=issued_at if decided_at is None else decided_at,
         decided_end=None if payload.orig_exp is _NULL else _decode_optional(payload.orig_exp, _seconds),
-        call=None if payload.call is _NULL else _decode_optional(payload.call, _call_kind),
+        call=None if payload.call is _NULL else _read_call(payload.call),
         room_config=None if payload.room_config is _NULL else _read_room_config(payload.room_config),
         # Other tokens may use a claim of this name for something else.
         job=(_decode_optional(payload.job, _job_number) or 0) if grants.agent else 0,
         job_id=(_decode_optional(payload.job_id, _token_id) or "") if grants.agent else "",
         worker=_decode_optional(payload.worker, _worker) if grants.agent else None,
-        has_default_metadata_grant=video.can_update_own_metadata is None,
+        has_default_metadata_grant=metadata_grant is None,
         private=payload.palaver_login,
         key_digest=key_digest,
         chosen=() if payload.palaver_chosen is _NULL else tuple(_decode_optional(payload.palaver_chosen, _texts) or ()),
@@ -408,14 +413,60 @@ def _check_empty_limits(payload: BaseJwtPayload, video: VideoGrants, role: Role)
         raise _invalid_claims(rule, "$.video.canPublishSources")
 
 
+def _read_setting(claim: Raw, path: str) -> object:
+    """Return a claim that configures a room as plain values, or None if it is empty. Raise ProtocolError token_invalid."""
+    try:
+        return _without_nulls(msgspec.json.decode(claim)) or None
+    except (msgspec.DecodeError, RecursionError) as error:
+        raise _invalid_claims(split_path(str(error))[0], path) from None
+
+
+def _without_nulls(value: object) -> object:
+    if isinstance(value, dict):
+        return {name: _without_nulls(item) for name, item in value.items() if item is not None}
+    return [*map(_without_nulls, value)] if isinstance(value, list) else value
+
+
+def _read_call(claim: Raw) -> CallKind | None:
+    """Decode `call`. Raise ProtocolError token_invalid for an unknown kind, which would leave the choice to the client."""
+    call = _decode_optional(claim, _call_kind)
+    if call is None and _read_setting(claim, "$.call"):
+        raise _invalid_claims(f"it must be one of {', '.join(get_args(CallKind))}", "$.call")
+    return call
+
+
 def _read_room_config(claim: Raw) -> RoomConfigClaim | None:
-    """Decode `roomConfig`. Raise ProtocolError token_invalid if a job would go to other workers than the claim asks for."""
-    config = _decode_optional(claim, _room_config)
-    if config is not None and any(agent.deployment not in (None, "", "default") for agent in config.agents):
+    """Decode `roomConfig`. Raise ProtocolError token_invalid if it is malformed, or asks for a recording or a deployment.
+
+    As in LiveKit's server, which reads the claim as ProtoJSON, a null field is unset, and a number may be in quotes.
+    """
+    fields = _read_setting(claim, "$.roomConfig")
+    if fields is None:
+        return None
+    try:
+        config = msgspec.convert(fields, RoomConfigClaim, strict=False)
+    except msgspec.ValidationError as error:
+        rule, path = split_path(str(error))
+        raise _invalid_claims(rule, f"$.roomConfig{path[1:]}") from None
+    if isinstance(fields, dict) and fields.get("egress"):
+        raise _invalid_claims("a token cannot start a recording: pass egress to CreateRoom", "$.roomConfig.egress")
+    if any(agent.deployment not in (None, "", "default") for agent in config.agents):
         raise _invalid_claims(
             "deployment is not supported: use an agentName for each deployment", "$.roomConfig.agents"
         )
     return config
+
+
+def _has_unusable_value(payload: BaseJwtPayload, name: str, attributes: Mapping[str, str]) -> bool:
+    """Return whether the token has a name, metadata or an attribute that the decoded `name` and `attributes` lack."""
+    if (not name and payload.name not in _EMPTY) or (
+        LIVEKIT_METADATA not in attributes and payload.metadata not in _EMPTY
+    ):
+        return True
+    if payload.attributes in _EMPTY:
+        return False
+    entries = _decode_optional(payload.attributes, _entries)
+    return entries is None or any(in_nfc(key) not in attributes and value != _NULL for key, value in entries.items())
 
 
 def _decode_optional(claim: Raw, read: Callable[[Raw], T]) -> T | None:

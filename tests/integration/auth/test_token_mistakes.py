@@ -51,10 +51,9 @@ MISTAKES: list[tuple[Any, ...]] = [
     ("visit", {"roomConfig": {"max_participants": 2}}, "use roomConfig.maxParticipants"),
     ("visit", {"roomConfig": {"agents": [{"agent_name": "a"}]}}, "use roomConfig.agents.agentName"),
     ("visit", {"roomConfig": {"emptyTimeout": 2}}, "they read only maxParticipants,"),
-    ("visit", {"roomConfig": {"maxParticipants": "2"}}, "all of roomConfig because of roomConfig.maxParticipants"),
-    ("visit", {"roomConfig": {"metadata": None}}, "all of roomConfig because of roomConfig.metadata"),
-    ("visit", {"metadata": {"seat": 1}}, "ignore metadata, which must be a string"),
-    ("visit", {"attributes": {"seat": 1}}, "ignore attributes.seat, which must be a string"),
+    ("visit", {"roomConfig": {"maxParticipants": "2"}}, "roomConfig.maxParticipants must be a whole number"),
+    ("visit", {"metadata": {"seat": 1}}, "metadata must be a string"),
+    ("visit", {"attributes": {"seat": 1}}, "attributes.seat must be a string"),
     ("visit", {"tenant": 7}, "ignore tenant; put private claims into claims={…}"),
     ("visit", {"claims": {"role": "observer"}}, "ignore claims.role; use the argument role,"),
 ]
@@ -68,6 +67,7 @@ CORRECT: dict[str, tuple[Any, dict[str, Any]]] = {
     "room in video": (OMITTED, {"video": {"room": "visit", "ingressAdmin": True}}),
     "no sources": ("visit", {"can_publish": False, "canPublish": False, "can_publish_sources": []}),
     "unset": ("visit", {"name": None, "role": None, "attributes": None, "hidden": None, "claims": None}),
+    "unset in config": ("visit", {"roomConfig": {"metadata": None}}),
     "config": ("visit", {"roomConfig": {"maxParticipants": 2, "agents": [{"agentName": "a"}]}, "call": "p2p"}),
 }
 CALLS = [*((room, options) for room, options, *_ in MISTAKES), *CORRECT.values()]

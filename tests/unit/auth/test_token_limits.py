@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import Any
 
 import jwt
@@ -22,6 +23,15 @@ RUST_DEFAULTS: dict[str, Any] = {
     **{"room": "", "destinationRoom": "", "canPublishSources": []},
 }
 """Grants that `VideoGrants::default()` of the crate livekit-api 0.4.23 writes."""
+JAVASCRIPT_CONFIG: dict[str, Any] = {
+    **dict.fromkeys(("emptyTimeout", "departureTimeout", "maxParticipants", "minPlayoutDelay", "maxPlayoutDelay"), 0),
+    **{"name": "", "metadata": "", "syncStreams": False, "tags": {}},
+    "agents": [
+        {"agentName": "a", "restartPolicy": "JRP_ON_FAILURE", "attributes": {}}
+        | dict.fromkeys(("metadata", "deployment", "threadId"), "")
+    ],
+}
+"""Claim `roomConfig` that livekit-server-sdk 2.21 writes for a `RoomConfiguration` with one agent."""
 JOIN = {"room": "room", "roomJoin": True}
 
 
@@ -77,3 +87,63 @@ def test_server_token_of_the_rust_sdk_needs_no_room(stage: Stage, grant: str) ->
 def test_answer_of_the_application_with_an_empty_list_of_sources_is_invalid() -> None:
     with pytest.raises(ProtocolError, match="canPublishSources is empty"):
         JSON.decode_object(b'{"admit": true, "grants": {"canPublishSources": []}}', JoinAuthorizationResponse)
+
+
+@pytest.mark.parametrize(
+    ("claims", "path"),
+    [
+        ({"roomConfig": {"maxParticipants": 1, "departureTimeout": "soon"}}, "roomConfig.departureTimeout"),
+        ({"roomConfig": {"maxParticipants": 1, "metadata": {"topic": "x"}}}, "roomConfig.metadata"),
+        ({"roomConfig": {"maxParticipants": -1}}, "roomConfig.maxParticipants"),
+        ({"roomConfig": {"agents": ["helper"]}}, "roomConfig.agents[0]"),
+        ({"roomConfig": '{"maxParticipants": 1}'}, "roomConfig"),
+        ({"roomConfig": {"egress": {"room": {"fileOutputs": [{"filepath": "a.mp4"}]}}}}, "roomConfig.egress"),
+        ({"roomConfig": {"egress": {"tracks": {}}}}, "roomConfig.egress"),
+        ({"roomPreset": "class"}, "roomPreset"),
+        ({"call": "sfu"}, "call"),
+    ],
+)
+def test_node_refuses_room_settings_that_it_cannot_apply(stage: Stage, claims: dict[str, Any], path: str) -> None:
+    with pytest.raises(Refusal, match=rf"token_invalid.*`\$\.{re.escape(path)}`"):
+        stage.connect().join(token=sign(stage, JOIN, **claims))
+
+
+@pytest.mark.parametrize(
+    "config",
+    [
+        JAVASCRIPT_CONFIG,
+        JAVASCRIPT_CONFIG | {"egress": {}},
+        {"departureTimeout": "20"},
+        {"metadata": None, "egress": None, "agents": [{"agentName": "a", "metadata": None}]},
+    ],
+)
+def test_limit_of_a_room_applies_beside_the_values_that_livekit_accepts(stage: Stage, config: dict[str, Any]) -> None:
+    stage.connect().join(token=sign(stage, JOIN, roomConfig=config | {"maxParticipants": 1}))
+    with pytest.raises(Refusal, match="room_full"):
+        stage.enter("bob")
+
+
+@pytest.mark.parametrize("unset", [None, "", [], {}])
+def test_empty_room_settings_count_as_missing(stage: Stage, unset: object) -> None:
+    stage.connect().join(token=sign(stage, JOIN, roomConfig=unset, roomPreset=unset, call=unset))
+
+
+@pytest.mark.parametrize(
+    ("claims", "change"),
+    [
+        ({"attributes": {"paid": False}}, {"attributes": {"paid": "true"}}),
+        ({"attributes": '{"paid": "false"}'}, {"attributes": {"paid": "true"}}),
+        ({"metadata": {"paid": False}}, {"attributes": {"lk.metadata": '{"paid": true}'}}),
+        ({"name": "Ada\x00"}, {"name": "The host"}),
+    ],
+)
+def test_holder_cannot_set_a_signed_value_that_the_node_could_not_read(
+    stage: Stage, claims: dict[str, Any], change: dict[str, Any]
+) -> None:
+    token = sign(stage, JOIN, **claims)
+    for _ in ("original", "renewed"):
+        ada = stage.connect()
+        ada.join(token=token)
+        with pytest.raises(Refusal, match="forbidden"):
+            ada.call("updatePeer", **change)
+        token = ada.call("refreshToken")["token"]

@@ -300,8 +300,7 @@ function* findMistakes(given, payload) {
         yield `nodes refuse the token; ${describeArgument("room")} must be a string`;
 }
 function* checkValue(path, value, shape) {
-    const isInConfig = path.startsWith("roomConfig.");
-    if (shape === null || (value === null && !isInConfig))
+    if (shape === null || value === null)
         return;
     const expected = typeof shape === "string" ? shape : typeOf(shape);
     if (shape instanceof Set) {
@@ -311,7 +310,7 @@ function* checkValue(path, value, shape) {
         yield `${path} must be one of ${[...shape].join(", ")}${suggestion ? `; did you mean ${suggestion}?` : ""}`;
     }
     else if (expected !== typeOf(value)) {
-        yield `nodes ignore ${isInConfig ? `all of roomConfig because of ${path}` : path}, which must be ${expected}`;
+        yield `${path} must be ${expected}`;
     }
     else if (expected === "a list") {
         for (const item of value)
