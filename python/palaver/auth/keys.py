@@ -44,7 +44,7 @@ class VerificationKey(Struct, frozen=True):
     """Whether the key is the only one of its key set for its algorithm. Tokens without `kid` may be verified with such a key."""
     is_named: bool = True
     digest: str = ""
-    """Digest of a key in `auth.keys`, which tells it from another key with the same id. Empty for the keys of a key set."""
+    """Digest that tells the key from another one with the same id."""
 
     def signs_with(self, algorithm: object) -> bool:
         """Return whether an `alg` value names this key's algorithm."""
@@ -135,7 +135,7 @@ def read_key_set(document: bytes) -> KeySet:
         except ValueError as problem:
             skipped.append(f"key {repr(kid) if kid else number} {problem}")
         else:
-            usable.setdefault(kid or _generated_kid(key), key)
+            usable.setdefault(kid or f"without kid: {key.digest}", key)
     per_algorithm = Counter(key.algorithm for key in usable.values())
     keys = {}
     for kid, key in usable.items():
@@ -183,13 +183,8 @@ def _published_key(fields: dict[str, Any]) -> VerificationKey:
     key = _with_algorithm(public)
     if head.alg and not key.signs_with(head.alg):
         raise ValueError(f"is for {head.alg}, but keys of its type are only accepted for {key.algorithm}")
-    return replace(key, is_named=bool(head.kid))
-
-
-def _generated_kid(key: VerificationKey) -> str:
-    """Return a stable name for a key without `kid`, derived from the SHA-256 of the public key."""
     der = key.material.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
-    return f"without kid: {sha256(der).hexdigest()}"
+    return replace(key, is_named=bool(head.kid), digest=sha256(der).hexdigest()[:16])
 
 
 def _with_algorithm(public: object) -> VerificationKey:

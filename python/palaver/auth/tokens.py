@@ -59,6 +59,7 @@ from palaver.rooms.rights import (
 from palaver.rooms.room import Room
 from palaver.rooms.session import SignalingSession
 from palaver.rooms.session_manager import SessionManager
+from palaver.rooms.turns import in_steps
 from palaver.settings import AuthSettings, LiveSettings
 from palaver.settings.keys import is_pem, normalize_secret, strip_secret
 from palaver.token_issuing import issue_token
@@ -565,21 +566,39 @@ class TokenVerifier:
     def __init__(self, settings: AuthSettings, wall: Callable[[], float], *, wide_names: bool = False) -> None:
         self._wall = wall
         self._wide_names = wide_names
+        self._keys: Keys = {}
         self._published: Keys = {}
+        self._revoked: dict[str, float] = {}
+        """Time at which a key has left its key set or was replaced in `auth.keys`, by the key's digest."""
         self.configure(settings, load_keys(settings))
 
     def configure(self, settings: AuthSettings, keys: Keys) -> None:
         """Replace settings and configured keys. Tokens signed with a removed key are rejected from now on."""
         self._settings = settings
-        self._keys = keys
         self._max_lifetime = settings.max_ttl_seconds + settings.leeway_seconds
+        if _digests_of(keys) - _digests_of(self._keys):
+            self._revoke(self._keys, keys)
+        self._keys = keys
         self._verified: OrderedDict[bytes, tuple[Claims, float]] = OrderedDict()
 
-    def set_published_keys(self, published: Keys) -> None:
-        """Replace the keys that were fetched from the issuers' JSON Web Key Sets."""
-        if published != self._published:
-            self._published = published
-            self._verified.clear()
+    def set_published_keys(self, published: Keys) -> bool:
+        """Replace the keys that were fetched from the issuers' JSON Web Key Sets. Return whether a key was withdrawn."""
+        if published == self._published:
+            return False
+        before, self._published = self._published, published
+        self._verified.clear()
+        return self._revoke(before, published)
+
+    def _revoke(self, before: Keys, after: Keys) -> bool:
+        """Remember the keys that are missing in `after` for as long as their tokens can last. Return whether there are any."""
+        now, current = self._wall(), _digests_of(after)
+        missing = dict.fromkeys(_digests_of(before) - current, now)
+        self._revoked = missing | {
+            digest: time
+            for digest, time in self._revoked.items()
+            if digest not in current and now - time <= self._max_lifetime
+        }
+        return bool(missing)
 
     def clear_cache(self) -> None:
         self._verified.clear()
@@ -625,8 +644,17 @@ class TokenVerifier:
         return viewer_claims(cached[0], viewer_id) if viewer_id else cached[0]
 
     def is_key_withdrawn(self, claims: Claims) -> bool:
-        """Return whether the key that has verified a token was in `auth.keys`, and has been removed or replaced since."""
-        return bool(claims.key_id) and self._digest_of(claims.key_id) != claims.key_digest
+        """Return whether the key that has verified a token has been removed or replaced since.
+
+        A published key that this node has never seen is not withdrawn, because the node's copy of the set may be outdated.
+        """
+        if claims.key_id:
+            return self._digest_of(claims.key_id) != claims.key_digest
+        return claims.key_digest in self._revoked
+
+    def is_key_retired(self, claims: Claims) -> bool:
+        """Return whether a token's key has left `auth.keys` as in a rotation, without a new key in the same step."""
+        return bool(claims.key_id) and claims.key_id not in self._keys and claims.key_digest not in self._revoked
 
     def can_sign(self, claims: Claims) -> bool:
         """Return whether `auth.keys` still has the very secret that has verified a token."""
@@ -716,12 +744,11 @@ class TokenVerifier:
         except (jwt.PyJWTError, msgspec.DecodeError, ValueError, RecursionError):
             explanation = explain_malformed_token(token.decode())
             raise ProtocolError("token_invalid", f"the token is not a JWT: {explanation}") from None
-        key_id = self._verify_signature(token, parts, issuer)
+        key, key_id = self._verify_signature(token, parts, issuer)
         if payload is None:
             payload = read_payload(text, kind, self._wide_names)
         settings = self._settings
-        digest = self._keys[key_id].digest if key_id else ""
-        claims = claims_of(payload, key_id, self._max_lifetime, settings.can_update_own_metadata, digest)
+        claims = claims_of(payload, key_id, self._max_lifetime, settings.can_update_own_metadata, key.digest)
         if self._lifetime(claims) > self._max_lifetime:
             raise self._lifetime_error(claims)
         if settings.audience and settings.audience not in payload.audiences:
@@ -730,8 +757,8 @@ class TokenVerifier:
             claims = replace(claims, seen_at=self._wall())
         return claims, payload.nbf or 0.0
 
-    def _verify_signature(self, token: bytes, parts: TokenParts, issuer: object) -> str:
-        """Return the id of the token's key if that is a configured one, or else "". Raise ProtocolError token_invalid."""
+    def _verify_signature(self, token: bytes, parts: TokenParts, issuer: object) -> tuple[VerificationKey, str]:
+        """Return the token's key, and its id if the key is a configured one, or else "". Raise ProtocolError token_invalid."""
         header, signature = parts.header, parts.signature
         for name in header:
             if name in REFUSED_HEADERS:
@@ -739,16 +766,15 @@ class TokenVerifier:
         kid, algorithm = header.get("kid") or None, header.get("alg")
         named = self._key_of(kid, issuer)
         if named is None:
-            self._check_unnamed(token, signature, kid, algorithm)
-            return ""
-        key, key_id = named
+            return self._check_unnamed(token, signature, kid, algorithm), ""
+        key = named[0]
         if algorithm != key.algorithm and not key.signs_with(algorithm):
             raise ProtocolError("token_invalid", f"this key can only sign with {key.algorithm}")
         signed = token.rpartition(b".")[0]
         if not self._is_signed_by(signed, signature, key):
             explanation = explain_bad_signature(signed, signature, key.material) if key.algorithm == "HS256" else ""
             raise ProtocolError("token_invalid", f"the signature of the token is invalid{explanation}")
-        return key_id
+        return named
 
     @staticmethod
     def _is_signed_by(signed: bytes, signature: bytes, key: VerificationKey) -> bool:
@@ -770,16 +796,18 @@ class TokenVerifier:
             return own, issuer
         return None
 
-    def _check_unnamed(self, token: bytes, signature: bytes, kid: object, algorithm: object) -> None:
+    def _check_unnamed(self, token: bytes, signature: bytes, kid: object, algorithm: object) -> VerificationKey:
         """Verify a token when it or the key has no `kid`: the signing key must be the only one for its algorithm in its key set.
 
-        `kid` is optional (RFC 7517 § 4.5), except with several keys (OpenID Connect Core § 10.1). Raise UnknownKey.
+        `kid` is optional (RFC 7517 § 4.5), except with several keys (OpenID Connect Core § 10.1).
+        Return the key, or raise UnknownKey.
         """
         signed = token.rpartition(b".")[0]
         same_algorithm = [key for key in self._published.values() if key.signs_with(algorithm)]
         candidates = [key for key in same_algorithm if key.is_alone and (kid is None or not key.is_named)]
-        if any(self._is_signed_by(signed, signature, key) for key in candidates):
-            return
+        for key in candidates:
+            if self._is_signed_by(signed, signature, key):
+                return key
         message = "neither iss nor kid of the token matches a key of this node"
         if candidates:
             message += ", and the only possible key without a matching id did not sign the token"
@@ -812,6 +840,10 @@ class TokenVerifier:
             f"the lifetime of a token can be at most {settings.max_ttl_seconds:.0f} s",
             limit=ExceededLimit("tokenSeconds", round(settings.max_ttl_seconds)),
         )
+
+
+def _digests_of(keys: Keys) -> set[str]:
+    return {key.digest for key in keys.values()}
 
 
 def _strip_bounded(token: str) -> str:
@@ -915,6 +947,9 @@ def claims_to_renew(token: Claims, room: Room | None) -> Claims:
 
 RENEWAL_SECONDS: Final = 1.0
 """Minimum time between renewals of a token, in seconds."""
+NEW_TOKEN_SECONDS: Final = 10.0
+"""Time in which the holder of a withdrawn key's token must send a new one, in seconds: that of a client's token function.
+`auth.leeway_seconds` adds to it."""
 
 
 @dataclass(eq=False, repr=False, kw_only=True)
@@ -922,6 +957,7 @@ class TokenExpiryManager:
     """Token expiry for all sessions.
 
     Renews a token at half of its lifetime if its holder may stay, and stops the connection and the media when it expires.
+    A token expires early when its key is withdrawn.
     `check_bans(claims, room)` raises ProtocolError if a participant may not stay.
     """
 
@@ -998,27 +1034,46 @@ class TokenExpiryManager:
 
     def schedule(self, session: SignalingSession) -> None:
         """Set the timer for renewing the session's token or, if that has happened, for its expiry."""
+        if session.claims is not None and self.verifier.is_key_withdrawn(session.claims):
+            session.renews_at = self.clock()
         if session.renews_at is None:
             self._schedule_expiry(session)
         else:
             timer = self.sessions.timers.call_at(session.renews_at, partial(self._renew_or_end, session))
             session.set_token_timers([timer])
 
-    def renew_dispatched(self) -> None:
-        """Renew the tokens of dispatched recorders and agents now: a token of a withdrawn key allows no reconnect."""
-        for room in self.sessions.rooms.values():
-            for participant in room.dispatcher.outside_audience() if room.parts else ():
-                if (claims := participant.session.claims) is not None and room.has_dispatched(claims):
-                    participant.session.renews_at = self.clock()
-                    self.schedule(participant.session)
+    def check_keys(self) -> None:
+        """Renew the tokens of withdrawn keys now, or ask their holders for new ones. Must be called after a change of keys."""
+
+        def check(session: SignalingSession) -> None:
+            # A session that has ended since the list was made has no timers.
+            if session.token_timers and session.claims is not None and self.verifier.is_key_withdrawn(session.claims):
+                self.schedule(session)
+
+        self.sessions.turns.run(None, in_steps(self.sessions.index.list_authenticated(), check))
+
+    def _expiry_of(self, session: SignalingSession, claims: Claims) -> float:
+        """Return when a session's token stops counting, in seconds since the Unix epoch: early if its key is withdrawn.
+
+        A rotation removes a key after the application's last token has expired, when long calls still hold renewals. Renewals
+        may run out. A leaked secret can sign such claims, too, so they last at most as long as their holder has been in the room.
+        """
+        if not self.verifier.is_key_withdrawn(claims):
+            return claims.expires_at
+        now, seconds, participant = self.wall(), NEW_TOKEN_SECONDS, session.participant
+        is_from_node = not now < claims.original_expiry < NO_RENEWAL_LIMIT
+        if is_from_node and participant is not None and self.verifier.is_key_retired(claims):
+            seconds = max(seconds, now - participant.joined_at / 1000)
+        return min(claims.expires_at, now + seconds)
 
     def _schedule_expiry(self, session: SignalingSession) -> None:
         if session.claims is not None:
-            end = self.clock() + self._remaining_seconds(session.claims, self.settings.auth.leeway_seconds)
+            seconds = self._expiry_of(session, session.claims) + self.settings.auth.leeway_seconds - self.wall()
+            end = self.clock() + max(0.0, seconds)
             session.set_token_timers([self.sessions.timers.call_at(end, partial(self._expire, session))])
 
-    def _remaining_seconds(self, claims: Claims, leeway: float = 0.0) -> float:
-        return max(0.0, claims.expires_at + leeway - self.wall())
+    def _remaining_seconds(self, claims: Claims) -> float:
+        return max(0.0, claims.expires_at - self.wall())
 
     def _renew_or_end(self, session: SignalingSession) -> None:
         """Send `youToken` with a renewed token (protocol § 4), or end the session after a ban or revocation."""
@@ -1037,20 +1092,20 @@ class TokenExpiryManager:
             if session.sink is not None:
                 session.sink.close(CloseCode.TOKEN_EXPIRED, "the login must be checked again")
             return
-        renewal = self._replace_withdrawn_key(claims_to_renew(claims, room), room)
+        renewal = self._replace_retired_key(claims_to_renew(claims, room), room)
         renewed = self.verifier.reissue(renewal) if self.verifier.can_renew(claims) else None
         if renewed is not None:
             claims = self.verifier.verify(renewed)
             self.apply_claims(session, claims)
-        room.notify(events.YouToken(int(claims.expires_at), renewed), to=participant.peer)
+        room.notify(events.YouToken(int(self._expiry_of(session, claims)), renewed), to=participant.peer)
 
-    def _replace_withdrawn_key(self, claims: Claims, room: Room) -> Claims:
-        """Return the claims with a current secret in place of a removed or replaced one, if the node has dispatched their holder.
+    def _replace_retired_key(self, claims: Claims, room: Room) -> Claims:
+        """Return the claims with a current secret in place of a retired one, if the node has dispatched their holder.
 
-        A withdrawn key may have leaked, so no claim proves that the node has issued the token. The room's state decides, and the
-        new token is only good for the recording or job in this room.
+        No claim proves that the node has issued the token. The room's state decides, and the new token is only good for the
+        recording or job in this room. The holder of a replaced secret gets none, because a stranger can pose as either program.
         """
-        if self.verifier.can_sign(claims) or not room.has_dispatched(claims):
+        if not (self.verifier.is_key_retired(claims) and room.has_dispatched(claims)):
             return claims
         try:
             key_id, _ = signing_key(self.settings.auth)
@@ -1064,7 +1119,8 @@ class TokenExpiryManager:
     def _expire(self, session: SignalingSession) -> None:
         """Close a session's connection and block its media. Within the grace period, the client can resume with a new token."""
         if session.sink is not None:
-            session.sink.close(CloseCode.TOKEN_EXPIRED, "the token has expired")
+            is_withdrawn = session.claims is not None and self.verifier.is_key_withdrawn(session.claims)
+            session.sink.close(CloseCode.TOKEN_EXPIRED, KEY_WITHDRAWN if is_withdrawn else "the token has expired")
         self.set_media_blocked(session, True)
 
 

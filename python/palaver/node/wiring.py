@@ -283,7 +283,7 @@ class NodeComponents(NodeParts):
         register_features(
             plane, None if rooms is None else rooms.forwarding, self.app_calls.run, RecentCalls().run_once
         )
-        self.key_sets = KeySets(settings.auth, plane.verifier.set_published_keys)
+        self.key_sets = KeySets(settings.auth, plane.set_published_keys)
         plane.auth.refetch_keys = self.key_sets.refresh_for_unknown_key
         if self.is_restart:
             plane.sessions.features.get(Leases).reservations.mark_restarted()

@@ -284,7 +284,7 @@ class Claims(Struct, frozen=True):
     job_id: str = ""
     """Id of an agent's job. May be empty if `identity` is that id."""
     key_digest: str = ""
-    """Digest of the key `key_id` that has verified the token. Empty without that id, and in claims from a node of release 0.8."""
+    """Digest of the key that has verified the token. Empty for guests, and in claims from a node of release 0.8."""
     chosen: tuple[str, ...] = ()
     """Keys of the attributes, and OWN_NAME, whose values the holder has chosen or may choose although the claims have them."""
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Final, Literal, Protocol, TypeVar
 
@@ -222,6 +222,9 @@ class IdentityIndex:
         _remove_from(self._own, identity, session)
         for shared in shared_identities(identity):
             _remove_from(self._viewers, shared, session)
+
+    def __iter__(self) -> Iterator[SignalingSession]:
+        return (session for sessions in self._own.values() for session in sessions.values())
 
     def find(self, identity: str) -> list[SignalingSession]:
         return [*self._own.get(identity, {}).values(), *self._viewers.get(viewer_prefix(identity), {}).values()]

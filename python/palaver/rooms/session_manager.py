@@ -231,6 +231,9 @@ class RoomIndex:
         self._unjoined.add(session.claims.identity, session)
         session.unindex = partial(self._unjoined.remove, session.claims.identity, session)
 
+    def list_authenticated(self) -> list[SignalingSession]:
+        return [*self.sessions.values(), *self._unjoined]
+
     def add_session(self, session: SignalingSession) -> None:
         """Add a session that has joined a room, or replace the session with the same id."""
         room, participant = session.room, session.participant

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from msgspec import Struct
 
-from palaver.auth.keys import load_keys
+from palaver.auth.keys import Keys, load_keys
 from palaver.auth.tokens import TokenVerifier
 from palaver.observe.connection_outcomes import ConnectionOutcomes
 from palaver.records.bans import BanStorage, BanStore
@@ -319,11 +319,16 @@ class SignalingPlane:
                 self.prepared.open_rooms.follow(room)
             self.verifier.configure(settings.auth, keys)
             if has_other_keys:
-                self.auth.token_expiry.renew_dispatched()
+                self.auth.token_expiry.check_keys()
             self.admission.configure()
             self.messages.fast_paths.configure()
 
         return apply
+
+    def set_published_keys(self, published: Keys) -> None:
+        """Replace the keys from the issuers' key sets, and ask the holders of a withdrawn key's tokens for new ones."""
+        if self.verifier.set_published_keys(published):
+            self.auth.token_expiry.check_keys()
 
     def forget_departed(self) -> None:
         """Drop what is only cached about departed clients, in the background. Such objects keep their pools resident."""

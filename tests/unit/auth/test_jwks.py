@@ -15,7 +15,7 @@ from jwt.algorithms import ECAlgorithm, OKPAlgorithm, RSAAlgorithm
 from harness.simulation.plane import Refusal, Stage
 from harness.simulation.slow_media import PendingOffer
 from palaver.auth.keys import MAX_PUBLISHED, published_keys, read_key_set
-from palaver.auth.tokens import TokenVerifier, UnknownKey
+from palaver.auth.tokens import KEY_WITHDRAWN, TokenVerifier, UnknownKey
 from palaver.protocol.errors import ProtocolError
 from palaver.settings import AuthSettings
 
@@ -236,3 +236,28 @@ def test_validate_token_fails_as_unavailable_if_the_jwks_issuer_does_not_respond
     asyncio.run(stage.spawned.pop())
     with pytest.raises(Refusal, match="unavailable"):
         alice.result(asked)
+
+
+@pytest.mark.parametrize("kid", ["k1", None])
+def test_key_that_leaves_its_set_ends_the_calls_of_those_who_get_no_new_token(stage: Stage, kid: str | None) -> None:
+    old, new = jwk(ED, OKPAlgorithm), jwk(EC, ECAlgorithm, "k2")
+
+    def sign(identity: str, *key: Any, kid: str | None) -> str:
+        claims = {"sub": identity, "exp": stage.plane.wall() + 3600, "video": {"roomJoin": True}}
+        return jwt.encode(claims, *key, headers={"kid": kid} if kid else {})
+
+    def publish(*keys: dict[str, Any]) -> None:
+        stage.plane.set_published_keys(published_keys(document(*keys)))
+        stage.advance(0.1)
+
+    publish(old)
+    alice, mallory = stage.connect(), stage.connect()
+    alice.join(token=sign("alice", ED, "EdDSA", kid=kid))
+    mallory.join(token=sign("mallory", ED, "EdDSA", kid=kid))
+    publish(old, new)
+    assert not alice.take("youToken")
+    publish(new)
+    assert [event.get("token") for event in alice.take("youToken")] == [None]
+    alice.call("refreshToken", token=sign("alice", EC, "ES256", kid="k2"))
+    stage.advance(71)
+    assert (alice.closed, mallory.closed) == (None, (4005, KEY_WITHDRAWN))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import hashlib
 import hmac
+from typing import Any
 
 import jwt
 import pytest
@@ -12,7 +13,7 @@ from msgspec.structs import replace
 
 from harness.processes.settings import KEY_ID, SECRET, node_settings
 from harness.simulation.plane import Client, Refusal, Stage
-from palaver.auth.tokens import NO_RENEWAL_LIMIT, mint, mint_for_room
+from palaver.auth.tokens import KEY_WITHDRAWN, NO_RENEWAL_LIMIT, mint, mint_for_room
 from palaver.features.agents.feature import Agents
 from palaver.features.recording.state import RecordingState
 from palaver.protocol.errors import ProtocolError
@@ -199,9 +200,15 @@ def test_session_that_the_node_has_authorized_outlasts_renewal_seconds_and_a_tak
     assert attached.closed is not None and not room.participants
 
 
-def replace_keys(stage: Stage, keys: dict[str, str]) -> None:
-    stage.plane.prepare(node_settings(auth={"leeway_seconds": 0.0, "keys": keys}))()
+def replace_keys(stage: Stage, keys: dict[str, str], leeway: float = 0.0) -> None:
+    stage.plane.prepare(node_settings(auth={"leeway_seconds": leeway, "keys": keys}))()
     stage.advance(0.1)
+
+
+def rotate_keys(stage: Stage, keys: dict[str, str], leeway: float = 0.0) -> None:
+    """Add the new keys, and remove the old one with a second reload."""
+    replace_keys(stage, {KEY_ID: SECRET, **keys}, leeway)
+    replace_keys(stage, keys, leeway)
 
 
 def dispatch(stage: Stage, holder: str) -> tuple[str, dict[str, object]]:
@@ -213,14 +220,13 @@ def dispatch(stage: Stage, holder: str) -> tuple[str, dict[str, object]]:
     return "recorder", {"hidden": True, "recorder": True}
 
 
-@pytest.mark.parametrize("key_id", ["next", KEY_ID])
 @pytest.mark.parametrize("holder", ["recorder", "agent"])
-def test_dispatched_recorder_or_agent_can_resume_and_stays_after_its_key_is_replaced(
-    stage: Stage, alice: Client, holder: str, key_id: str
+def test_dispatched_recorder_or_agent_can_resume_and_stays_after_its_key_is_rotated(
+    stage: Stage, alice: Client, holder: str
 ) -> None:
     identity, grants = dispatch(stage, holder)
     client = stage.enter_with(identity, room="room", **grants)
-    replace_keys(stage, {key_id: SECRET[::-1]})
+    rotate_keys(stage, {"next": SECRET[::-1]})
     (pushed,) = client.take("youToken")
     client.lose()
     again = stage.connect(bearer=pushed["token"])
@@ -236,23 +242,59 @@ def test_token_for_a_removed_key_is_replaced_only_for_the_recording_or_job(
     identity, grants = dispatch(stage, holder)
     expected = stage.plane.verifier.verify(stage.token(identity, room="room", **grants))
     client = stage.enter_with(identity, "owner", roomCreate=True, roomList=True, chaos=True, diag=True, **grants)
-    replace_keys(stage, {"next": SECRET[::-1]})
+    rotate_keys(stage, {"next": SECRET[::-1]})
     (pushed,) = client.take("youToken")
     claims = stage.plane.verifier.verify(pushed["token"])
     assert (claims.role, claims.grants) == (expected.role, expected.grants)
 
 
-@pytest.mark.parametrize("grants", [{}, {"recorder": True}, {"agent": True}])
-def test_session_of_a_removed_key_ends_with_its_token_whatever_the_claims_say(
-    stage: Stage, alice: Client, grants: dict[str, bool]
+@pytest.mark.parametrize("key_id", ["next", KEY_ID])
+@pytest.mark.parametrize("holder", ["recorder", "agent"])
+def test_dispatched_recorder_or_agent_of_a_replaced_secret_gets_no_token_of_the_new_one(
+    stage: Stage, alice: Client, holder: str, key_id: str
 ) -> None:
-    dispatch(stage, "recorder")
-    client = stage.enter_with("mallory", orig_exp=NO_RENEWAL_LIMIT, **grants)
-    replace_keys(stage, {"next": SECRET[::-1]})
-    stage.advance(3590)
-    assert client.closed is None
-    stage.advance(11)
-    assert client.closed == (4005, "the token has expired")
+    identity, grants = dispatch(stage, holder)
+    impostor = stage.enter_with(identity, room="room", **grants)
+    replace_keys(stage, {key_id: SECRET[::-1]})
+    stage.advance(10)
+    assert [event.get("token") for event in impostor.take("youToken")] == [None]
+    assert impostor.closed == (4005, KEY_WITHDRAWN)
+
+
+@pytest.mark.parametrize("change", ["replaced", "renamed", "removed"])
+@pytest.mark.parametrize("grants", [{}, {"recorder": True}, {"orig_exp": NO_RENEWAL_LIMIT}, {"orig_exp": 1}])
+def test_holder_of_a_leaked_secret_leaves_the_call_whatever_the_claims_say(change: str, grants: dict[str, Any]) -> None:
+    stage = Stage()
+    alice, key_id = stage.enter("alice"), KEY_ID if change == "replaced" else "next"
+    mallory = stage.enter_with("mallory", "owner", **grants)
+    (rotate_keys if change == "removed" else replace_keys)(stage, {key_id: SECRET[::-1]}, leeway=60.0)
+    assert [event.get("token") for event in alice.take("youToken")] == [None]
+    alice.call("refreshToken", token=mint(key_id, SECRET[::-1], identity="alice", now=stage.now + EPOCH))
+    stage.advance(70)
+    assert mallory.closed == (4005, KEY_WITHDRAWN)
+    mallory.lose()
+    stage.advance(7200)
+    assert alice.closed is None and [*stage.plane.sessions.rooms["room"].peer_of] == ["alice"]
+
+
+@pytest.mark.parametrize("change", ["replaced", "removed"])
+def test_long_call_outlasts_the_rotation_of_its_key_until_its_token_expires_but_not_a_replacement(
+    stage: Stage, alice: Client, change: str
+) -> None:
+    stage.advance(3700)  # the application's last token has expired
+    expiry = alice.take("youToken")[-1]["expiresAt"]
+    (rotate_keys if change == "removed" else replace_keys)(stage, {"next": SECRET[::-1]})
+    stage.advance(expiry - 1 - stage.now - EPOCH)
+    assert (alice.closed is None) == (change == "removed")
+    stage.advance(2)
+    assert alice.closed is not None
+
+
+def test_open_socket_of_a_withdrawn_key_closes_outside_a_room(stage: Stage) -> None:
+    mallory = stage.connect(bearer=stage.token("mallory", roomList=True))
+    replace_keys(stage, {KEY_ID: SECRET[::-1]})
+    stage.advance(10)
+    assert mallory.closed == (4005, KEY_WITHDRAWN)
 
 
 def test_replaced_secret_gives_the_holder_of_an_old_token_no_new_one(stage: Stage) -> None:
@@ -267,7 +309,7 @@ def test_replaced_secret_gives_the_holder_of_an_old_token_no_new_one(stage: Stag
         stage.plane.moves.authorize(room, seat, "other", None, OPERATOR)
     stage.advance(3601)
     assert [event.get("token") for event in mallory.take("youToken")] == [None]
-    assert mallory.closed == (4005, "the token has expired")
+    assert mallory.closed == (4005, KEY_WITHDRAWN)
 
 
 @pytest.mark.parametrize("key_id", ["next", KEY_ID])
@@ -299,6 +341,8 @@ def take_over(stage: Stage, successor: Stage) -> Client:
 def test_node_that_takes_over_renews_only_with_the_same_secret(stage: Stage, alice: Client, secret: str) -> None:
     successor = Stage(node_settings(auth={"keys": {KEY_ID: secret}}))
     attached = take_over(stage, successor)
+    successor.advance(71)
+    assert (attached.closed is None) == (secret == SECRET)
     successor.advance(3700)
     assert (attached.closed is None) == (secret == SECRET)
 
@@ -314,7 +358,7 @@ def test_session_from_a_node_without_key_digests_is_renewed_until_the_secret_is_
     assert attached.closed is None
     replace_keys(successor, {KEY_ID: SECRET[::-1]})
     successor.advance(3700)
-    assert attached.closed == (4005, "the token has expired")
+    assert attached.closed == (4005, KEY_WITHDRAWN)
 
 
 def test_invited_guest_stays_after_all_keys_are_replaced(stage: Stage) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from itertools import pairwise
 from typing import Any
 
@@ -9,6 +10,7 @@ import pytest
 
 from harness.processes.settings import KEY_ID, SECRET, node_settings
 from harness.simulation.plane import Client, Refusal, Stage
+from palaver.auth.tokens import mint
 from palaver.features.agents.feature import Agents
 from palaver.features.agents.jobs import MAX_MESSAGE_BYTES, PARTICIPANT_AGENT, PUBLISHER_AGENT, ROOM_AGENT, Job, jobs_of
 from palaver.node.agents import AgentDispatcher
@@ -24,8 +26,9 @@ class Office(Stage):
 
     def __init__(self, settings: Settings | None = None) -> None:
         super().__init__(settings)
+        self.live = LiveSettings(self.settings)
         self.dispatcher = AgentDispatcher(
-            LiveSettings(self.settings),
+            self.live,
             self.plane.sessions,
             lambda: self.now,
             lambda: self.now + 1_700_000_000,
@@ -585,3 +588,21 @@ def test_job_of_an_agent_that_has_left_a_livekit_client_ends_when_its_worker_has
         ann.call("reportAgent", free=3)
     office.run(1.0)
     assert not jobs_of(office.room) and not ann.take("jobOffered")
+
+
+def test_job_of_an_agent_with_a_replaced_secret_goes_to_a_worker_with_the_new_one(office: Office) -> None:
+    office.request()
+    stranger = office.worker("mallory")
+    office.run(0.1)
+    impostor = office.accept(stranger)
+    settings = node_settings(auth={"keys": {KEY_ID: SECRET[::-1]}})
+    office.plane.prepare(settings)()
+    office.live.replace(settings)
+    sign = partial(mint, KEY_ID, SECRET[::-1], now=office.plane.wall())
+    office.caller.call("refreshToken", token=sign(identity=office.room.participants[office.caller.peer].identity))
+    worker = office.connect()
+    worker.join("agents:helper", token=sign(identity="ann", grants={"agent": True, "hidden": True}))
+    office.reporting.append(worker)
+    office.run(71)
+    assert impostor.closed is not None and not any("token" in event for event in impostor.take("youToken"))
+    office.connect().join("room", token=office.wait_for_offer(worker)["token"])
