@@ -1,4 +1,4 @@
-"""Status of a node's recordings, from the request to the one final event. The status is a `Mix`, even without a mixed file.
+"""Status of a node's recordings, from the request to the final event. The status is a `Mix`, even without a mixed file.
 
 A recording has one *part* for each disk on which a recorder has run. While the room is recorded, the status with its parts
 is in the room's replicated state. A node also stores the status in the folder of its part, because a recording outlives its room
@@ -11,6 +11,7 @@ recorder ever runs on that disk, the folder becomes an empty part. After the end
 3. When all parts are done, the node with the lowest part id announces the result. It does so only after the nodes of all parts
    have answered in one round, since an absent one may have announced the result, and after a node has seen the end, since only
    that node knows all parts. After `recording.part_wait_seconds`, the node continues without the absent ones.
+4. A node that returns after that adds its part to the newest final status, and announces the result again.
 
 A retry by the operator begins these steps again, with a greater `Mix.retries`. A final status with a smaller one is outdated.
 """
@@ -547,7 +548,7 @@ class MixManager:
             # A node with an outdated final status has missed the retry, and neither works nor announces.
             reports = [report for report in answers if not report.mix.is_final or report.mix.retries >= mix.retries]
             if finals := [report.mix for report in reports if report.mix.is_final]:
-                return min(finals, key=lambda final: final.egress is None)  # see `_conclude`
+                return min(finals, key=lambda final: (final.egress is None, -final.ended))  # see `_conclude`
             present = {recording.part, *(report.part for report in reports)} - {""}
             idle = {report.part for report in answers} - {part.id for part in mix.parts if part.state == "pending"}
             absent = [part.node for part in mix.parts if part.id not in present | idle]
@@ -568,7 +569,7 @@ class MixManager:
             pause = min(1.2 * pause, MAX_POLL_SECONDS)
 
     def _conclude(self, recording: _Recording, final: Mix | None) -> Mix:
-        """Announce the final status, or adopt that of another node. Add this node's part to a status that lists it as lost."""
+        """Announce the final status, or adopt that of another node. Correct and announce one that lists this part as lost."""
         if final is None:
             return self._announce_result(recording.mix)
         if final.egress is None and recording.mix.egress is not None:
@@ -583,7 +584,9 @@ class MixManager:
         corrected = copy(final)
         corrected.merge_parts([own])
         corrected.error = recording.mix.error
-        return final_status(corrected, time.time())
+        if own.state == "aborted" and not own.objects and all(part.id != own.id for part in final.parts):
+            return final_status(corrected, time.time())  # an empty part that nobody has missed is no news
+        return self._announce_result(corrected)
 
     # --- events ---
 

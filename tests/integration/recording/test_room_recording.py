@@ -18,6 +18,7 @@ import av
 import pytest
 from aiortc import RTCPeerConnection, RTCRtpReceiver, RTCRtpSender, RTCRtpTransceiver
 from aiortc.rtp import RtpPacket
+from msgspec.structs import replace
 
 from harness.clients.operator import ADMIN_TOKEN
 from harness.networks.host_cluster import HostNode, host_cluster
@@ -26,6 +27,7 @@ from harness.processes.cluster import ClusterNode, process_cluster
 from harness.processes.failing_disk import FailingDisk
 from harness.processes.node import RunningNode, running_node
 from harness.processes.process import serving_process
+from harness.processes.settings import KEY_ID, SECRET, node_settings
 from harness.rtc.media import LOOPBACK, Reports, no_tasks_left
 from harness.rtc.video_measurements import NATIVE
 from harness.suite.suites import for_soak
@@ -432,6 +434,22 @@ async def test_node_that_cannot_start_a_recorder_says_so_at_its_start_and_recove
         assert (refused.status, warning.why in refused.text) == (503, True)
         monkeypatch.undo()
         await wait_until(lambda: not issues())
+
+
+@pytest.mark.soak  # waits 10 s for the end of the recorder's token
+async def test_recording_continues_with_another_recorder_after_its_secret_is_replaced(tmp_path: Path) -> None:
+    settings = {"http": {"admin_token": ADMIN_TOKEN}, "recording": {"folder": str(tmp_path)}}
+    before = node_settings(auth={"leeway_seconds": 0.0, "keys": {"own": SECRET[::-1], KEY_ID: SECRET}}, **settings)
+    after = replace(before, auth=replace(before.auth, keys={"own": SECRET.upper(), KEY_ID: SECRET}))
+    async with running_node(before, lambda: after) as node, participant(node, "alice") as alice:
+        ends: list[Event] = []
+        alice.on("recordingEnded", ends.append)
+        await alice.publish(TestTone())
+        await node.ask("/v1/rooms/r/recording", "POST")
+        await wait_until(lambda: [*tmp_path.glob("*/alice.*")], "the first recorder writes")
+        assert await node.node.reload()
+        await wait_until(lambda: [*tmp_path.glob("*/alice-2.*")], "the second recorder writes")
+        assert (alice.room.recorded, ends) == (True, [])
 
 
 async def test_recording_survives_killed_and_stopped_nodes_and_the_loss_of_its_recorder_process(tmp_path: Path) -> None:

@@ -117,16 +117,16 @@ async def test_final_event_waits_for_all_parts_and_names_them_with_their_gaps(no
     assert (mix.state, [part.id for part in mix.parts], mix.gaps) == ("complete", [*"abc"], [Period(130, 133)])
 
 
-async def test_lost_part_fails_the_recording_and_its_late_node_corrects_the_status_without_an_event(
-    nodes: Nodes,
-) -> None:
+async def test_lost_part_fails_the_recording_and_each_late_node_announces_the_corrected_status(nodes: Nodes) -> None:
     nodes.start("c", wait_seconds=0.05)
     mix = await nodes.final_event()
     assert (mix.state, mix.gaps) == ("failed", [Period(100, 160.5)])
     assert "the part of a: its node has not answered" in mix.error
-    nodes.start("b")
-    await nodes.final_event()
-    assert nodes.running["b"][0].current()[0].gaps == [Period(100, 133)]
+    for name, state, gap in ("b", "failed", Period(100, 133)), ("a", "complete", Period(130, 133)):
+        nodes.events.clear()
+        nodes.start(name)
+        mix = await nodes.final_event()
+        assert (mix.state, mix.gaps) == (state, [gap])
 
 
 async def test_result_from_a_node_that_has_dropped_the_webhooks_of_an_egress_is_announced_again_once(
@@ -136,6 +136,7 @@ async def test_result_from_a_node_that_has_dropped_the_webhooks_of_an_egress_is_
     for folder in tmp_path.glob("[ab]/monday"):
         part_folder.write_status(folder, replace(part_folder.read_status(folder), egress=options))
     for name in "cba":
+        nodes.events[:] = [event for event in nodes.events if event not in nodes.finals]
         nodes.start(name, wait_seconds=0.05)
         await nodes.final_event()
     (repeated,) = (event.details for event in nodes.events if event.event == "mix_updated")
