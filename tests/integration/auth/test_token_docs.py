@@ -53,6 +53,7 @@ def test_documented_example_creates_a_valid_token(language: str, program: str) -
 def test_token_docs_list_every_jwt_claim_and_grant() -> None:
     # Only nodes write these claims.
     ours = {"orig_iat", "orig_exp", "jti", "job", "job_id", "worker", "palaver_login", "palaver_chosen"}
+    ours.add("roomPreset")  # read only to refuse it
     assert (
         CLAIMS.keys() | DEFAULT_GRANTS.keys()
         == {*ParticipantJwtPayload.__struct_encode_fields__, *VideoGrants.__struct_encode_fields__, "iss"} - ours
