@@ -360,10 +360,10 @@ class LocalRooms:
         sessions.deliver_all()
 
     def set_members(self, members: frozenset[NodeIncarnation], weights: dict[str, int], is_settled: bool) -> None:
-        # Neither of two machines can tell whether the other still runs, so the survivor must admit everybody.
-        majority = self.majority
-        is_outvoted = majority.is_minority and not majority.consensus.has_majority
-        self.minority_gate.set_active(is_outvoted and len(majority.voter_names) > 2)
+        # Half of the machines, such as one of two, or one of two zones, may be all that is left, and must admit everybody.
+        majority, consensus, voters = self.majority, self.majority.consensus, len(self.majority.voter_names)
+        is_below_half = voters > 2 and 2 * len(consensus.present) < max(consensus.most_machines, voters)
+        self.minority_gate.set_active(is_below_half and majority.is_minority and not consensus.has_majority)
         self.ownership.set_members(members, weights, is_settled, self.needs_majority and self.majority.is_minority)
         self.replica_sender.set_members(members, self._successor_candidates())
         if self.ownership.is_cut_off:

@@ -66,6 +66,8 @@ class Consensus:
         self.leader: NodeIncarnation | None = None
         self.leader_id = self.leader_term = 0
         self.is_leaving = False
+        self.most_machines = 0
+        """Greatest number of machines that have been in `present` together."""
         self.has_met_other_machine = False
         self.given_up_here: set[int] = set()
         """Missing voters that the operator has given up at this node, while the cluster had a majority."""
@@ -274,6 +276,7 @@ class Consensus:
         self._open_log()
         members = {member: each for member, each in self.statuses.items() if each.cluster in (None, self.cluster)}
         self.present = {status.voter: status for status in (*members.values(), self._own_status()) if status.voter}
+        self.most_machines = max(self.most_machines, len(self.present))
         own = (voter for voter, status in self.present.items() if status.machine == self.voter.machine)
         self._machine_voter = next(own, self._machine_voter)
         if self.log is not None:
