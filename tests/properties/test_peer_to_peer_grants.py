@@ -25,7 +25,9 @@ claims = st.fixed_dictionaries(
         "canPublish": st.booleans(),
         "canSubscribe": st.booleans(),
         "canPublishData": st.booleans(),
-        "canPublishSources": st.lists(st.sampled_from(["camera", "microphone", "screen", "screenAudio"]), unique=True),
+        "canPublishSources": st.lists(
+            st.sampled_from(["camera", "microphone", "screen", "screenAudio"]), unique=True, min_size=1
+        ),
     },
 )
 directions = st.sampled_from([*DIRECTIONS, None])

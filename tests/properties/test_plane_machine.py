@@ -262,6 +262,7 @@ class Plane(RuleBasedStateMachine):
 
     @rule(identity=who, level=st.sampled_from([0.1, 0.5]))
     def speak(self, identity: str, level: float) -> None:
+        self.stage.advance(0)  # after a join, the next tick repeats the speakers, which no record announces
         self._try(identity, "audioLevel", level=level)
 
     @rule(identity=who, cap=st.integers(0, 4))

@@ -13,6 +13,7 @@ from harness.processes.settings import node_settings
 from harness.simulation.cycles import no_reference_cycles
 from harness.simulation.nodes import ClusterClient, MediaCluster, Node
 from harness.simulation.simulated_media import SimulatedMediaNode
+from palaver.rooms.standings import RETURN_SECONDS
 from palaver.signaling.ports import MediaEventListener
 
 STEPS = 200
@@ -132,7 +133,7 @@ class History:
             assert client.closed is not None or asked <= client.replies.keys(), "each request is answered"
             in_order(client)
             client.lose()
-        self.stage.advance(60.0)
+        self.stage.advance(60.0 + RETURN_SECONDS)  # a reopened room is followed for that time
         for node in self.stage.nodes.values():
             plane, router = node.plane, node.router
             assert (plane.sessions.rooms, plane.sessions.sessions, plane.messages._callers) == ({}, {}, {})

@@ -122,8 +122,7 @@ class RuleStore:
         self._reopenings: dict[str, _Reopening] = {}
         self._found_at_start = {entry.id: entry for entry in self.store.after(LOCK_KIND)} if self.cluster else {}
         """Records from this node's disk that no other version has replaced yet. No other disk may have their decisions."""
-        if self._found_at_start:
-            sessions.timers.call_at(sessions.now() + OUTAGE_SECONDS, self._found_at_start.clear)
+        self._started_at = sessions.now()
         self._writing: VersionedEntry | None = None
         """Entry that this node is putting in force, and need not read."""
         for kind in LOCK_KIND, SAVED_ROOM_KIND:
@@ -222,6 +221,8 @@ class RuleStore:
 
     def _on_entry(self, entry: VersionedEntry) -> None:
         id = entry.id
+        if self._found_at_start and self.sessions.now() > self._started_at + OUTAGE_SECONDS + RENEW_SECONDS:
+            self._found_at_start = {}  # all have expired
         found = self._found_at_start.pop(id, None) if entry.kind == LOCK_KIND else None
         if self._writing is not None and self._writing.id == id:
             return

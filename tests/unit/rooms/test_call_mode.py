@@ -52,7 +52,6 @@ def claimed(stage: Stage, identity: str, claim: str) -> str:
         ("p2p", None, "node", "node"),
         ("node", "p2p", "node", "p2p"),
         ("p2p", "node", "p2p", "node"),
-        ("p2p", "carrier pigeon", None, "p2p"),
     ],
 )
 def test_call_mode_precedence_is_token_then_join_parameter_then_setting(

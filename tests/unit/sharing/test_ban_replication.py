@@ -133,7 +133,7 @@ def test_bans_from_both_sides_of_a_partition_are_merged(cluster: Cluster) -> Non
 
 
 def test_returning_node_does_not_revive_a_lifted_ban(cluster: Cluster) -> None:
-    lifted = [ban(cluster, "a", seconds=600), ban(cluster, "a", "carol")]
+    lifted = [ban(cluster, "a", seconds=120), ban(cluster, "a", "carol")]
     cluster.advance(0.1)
     cluster.kill("e")
     cluster.partition("d", "abc")
@@ -148,7 +148,7 @@ def test_returning_node_does_not_revive_a_lifted_ban(cluster: Cluster) -> None:
     assert {tuple(each) for each in bans(cluster).values()} == {((again.id, "carol", 57),)}
     ids = {each.id for each in lifted}
     assert all(ids <= {each.id for each in disk.lifted()} for disk in cluster.ledgers.values())
-    cluster.advance(670.0)
+    cluster.advance(2 * 190.0)  # a clock may be wrong, so an expired record stays for as long again
     assert all(
         [each.identity for each in disk.lifted() if each.id in ids] == ["carol"] for disk in cluster.ledgers.values()
     )
