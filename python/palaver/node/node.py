@@ -504,9 +504,10 @@ class SignalingNode:
         if self.rooms is not None:
             self._continued_rooms = self.rooms.replicated
             self.has_left_others |= self.rooms.has_other_nodes
-            # The successors may be stopping, too. One that continues a room replaces its records.
-            self.plane.rule_store.save(self._continued_rooms, is_closing=False)
-            await self.rooms.stop()
+            try:  # the successors may be stopping, too; one that continues a room replaces its records
+                self.plane.rule_store.save(self._continued_rooms, is_closing=False)
+            finally:
+                await self.rooms.stop()
 
     async def _flush_events(self) -> None:
         if self.webhooks is not None and self._delivery_seconds:

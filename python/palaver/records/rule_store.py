@@ -289,7 +289,7 @@ class RuleStore:
         with self.store.batch():
             for room in filter(None, map(self.sessions.find_room, ids)):
                 schedule = self._schedule_of(room)
-                if any(_may_return(room, participant) for participant in room.participants.values()):
+                if _has_people(room):
                     self.content.save(room, self._deadline(RETURN_SECONDS), with_parts=True)
                 elif room.participants or room.returning or schedule.absent:
                     self.content.save(room, schedule.content_until, with_parts=True)
@@ -301,10 +301,12 @@ class RuleStore:
                     self._write_closed(room, schedule, self._expiry_at_stop(room, schedule))
 
     def _expiry_at_stop(self, room: Room, schedule: _Schedule) -> float:
-        """Return the Unix time until which a room that closes with its node keeps its rules. An empty room would have closed."""
-        if (timer := room.timers.get("empty")) is None or room.participants:
+        """Return the Unix time until which a room keeps its rules after its node's stop. An abandoned one would have closed."""
+        timer, has_lost_a_person = room.timers.get("empty"), bool(schedule.content_until)
+        if _has_people(room) or (timer is None and not has_lost_a_person):
             return self._deadline(OUTAGE_SECONDS + RENEW_SECONDS)
-        return max(self.wall() + timer.when - self.sessions.now(), self._awaited_until(room, schedule))
+        open_until = 0.0 if timer is None else self.wall() + timer.when - self.sessions.now()
+        return max(open_until, self._awaited_until(room, schedule))
 
     def update_members(self, room: Room) -> None:
         """Rewrite the record of a room, if it has one, because an identity may no longer return."""
@@ -446,7 +448,7 @@ class RuleStore:
         if room.id not in self._schedules and not (reason == "timeout" and _has_state(room)):
             return
         schedule, session = self._schedule_of(room), participant.session
-        if _may_return(room, participant) and not is_dependent(participant.grants, participant.attributes):
+        if _is_person(room, participant):
             self._note_absence(room, schedule, participant, has_timed_out=reason == "timeout")
         if reason == "timeout":
             self._on_timeout(room, schedule, participant)
@@ -607,6 +609,14 @@ def _may_return(room: Room, participant: Participant) -> bool:
     """Return False for the agent of a job and the recorder of a node, whose work ends with the room."""
     claims = participant.session.claims
     return claims is not None and not claims.job and not is_node_recorder(claims, room.id)
+
+
+def _is_person(room: Room, participant: Participant) -> bool:
+    return _may_return(room, participant) and not is_dependent(participant.grants, participant.attributes)
+
+
+def _has_people(room: Room) -> bool:
+    return any(_is_person(room, participant) for participant in room.participants.values())
 
 
 def _is_awaited(room: Room, identity: str) -> bool:

@@ -97,7 +97,11 @@ class PreparedRooms:
         if self.get(request.id) is not None:
             raise ProtocolError("conflict", "this room is prepared already: change it, or close it first")
         check_attributes(request.attributes)
-        return (yield from self._put(request.id, _apply_changes(PreparedRoomSettings(), request)))
+        plan, earlier = _apply_changes(PreparedRoomSettings(), request), self.store.get(ENTRY_KIND, request.id)
+        has_expired = earlier is not None and not earlier.gone
+        if has_expired and request.id not in self.sessions.rooms and self.rule_store.is_interrupted(request.id):
+            yield from self.rule_store.drop(request.id)  # the meeting has expired during its interruption
+        return (yield from self._put(request.id, plan))
 
     @durable
     def change(self, id: str, request: ChangeRoomSettings) -> Change[RoomVersionResult]:

@@ -23,8 +23,6 @@ from palaver.node.load_sampler import LoadSampler
 from palaver.node.state_lock import StateLock
 from palaver.settings import Settings
 
-RULES = {"topic": "budget"}
-
 
 def failed_parts(caplog: pytest.LogCaptureFixture) -> list[str]:
     return [record.part for record in caplog.records if hasattr(record, "part")]
@@ -42,14 +40,15 @@ async def node_with_unsaved_room(settings: Settings) -> AsyncIterator[SignalingN
     async with running_node(settings) as running:
         async with connected_client(running.url) as ann:
             await ann.ask("join", room="room", token=running.token("ann", role="moderator"))
-            await ann.ask("updateRoom", attributes=RULES)
-        assert running.node.plane.rule_store.find("room").saved is None
+            await ann.ask("sendMessage", topic="chat", data="budget", keep=True)
+        assert not running.node.plane.rule_store.is_interrupted("room")
         yield running.node
     lock = StateLock(Path(settings.node.state_dir))
     lock.acquire()
     lock.release(None)
     async with running_node(settings) as successor:
-        assert successor.node.plane.sessions.open_room("room", "p2p", None, 60).attributes == RULES
+        room = successor.node.plane.sessions.open_room("room", "p2p", None, 60)
+        assert [message.data for message in room.messages.retained.messages.values()] == ["budget"]
 
 
 async def test_sessions_expire_despite_lasting_errors_of_other_timers_which_are_logged_once(
@@ -85,7 +84,7 @@ async def test_errors_in_all_steps_of_closing_prevent_neither_the_last_write_nor
         "gateway.close": "gateway",
         "doors.close": "doors",
         "app_calls.close": "application's handlers",
-        "plane.rule_store.save": "rooms",
+        "plane.prepared.open_rooms.release": "rooms",
         "side_port.close": "side port",
         "webhooks.flush": "last events",
         "webhooks.stop_deliveries": "event delivery",

@@ -16,6 +16,7 @@ from palaver.rooms.rule_values import PreparedRoomSettings
 from palaver.rooms.standings import MAX_STANDINGS, RETURN_SECONDS
 from palaver.signaling.administration import OPERATOR
 from unit.records.test_room_locks import count_writes
+from unit.signaling.test_prepared_rooms import prepare
 
 FRESH = {
     "locked": False,
@@ -164,6 +165,24 @@ def test_operator_ends_an_interrupted_meeting(interruption):
     meeting = Meeting()
     getattr(meeting, interruption)()
     meeting.close()
+    assert (meeting.rules(), meeting.messages) == (FRESH, [])
+
+
+@pytest.mark.parametrize("interruption", INTERRUPTIONS)
+def test_meeting_that_expires_during_an_interruption_leaves_nothing_to_the_next(interruption):
+    meeting = Meeting()
+    prepare(meeting.plane, endsAt=meeting.plane.wall() + 15)
+    getattr(meeting, interruption)()
+    meeting.advance(16)
+    prepare(meeting.plane)
+    assert (meeting.rules(), meeting.messages) == (FRESH, [])
+
+
+def test_stop_keeps_no_meeting_that_everybody_but_a_recorder_has_left():
+    meeting = Meeting(is_locked=False)
+    meeting.enter_with("recorder", hidden=True, recorder=True)
+    meeting.leave()
+    meeting.stop()
     assert (meeting.rules(), meeting.messages) == (FRESH, [])
 
 

@@ -166,7 +166,7 @@ class SessionHandler:
         if isinstance(claims := self.auth.claims_of(message, params.token), Wait):
             return claims
         claims.grants.check_room(params.room)
-        if params.data_packets:  # the mark of LiveKit's clients
+        if params.data_packets:  # the mark of a door whose protocol has a stricter default
             claims = claims.without_default_metadata_grant()
         if session.state != "joined" and not (self.is_here(params.room) or self._claim_locally(params.room)):
             return Forward(params.room)
