@@ -60,6 +60,8 @@ class Client:
         self.uses_ice_servers = True
         """Whether media connections use the room's STUN and TURN servers. Each unreachable one delays them by seconds."""
         self._media: MediaController | None = None
+        self._absence: Reason | None = None
+        """Reason of the last absence, until `resume_sending`."""
         self._session = Session(
             url,
             token,
@@ -164,6 +166,7 @@ class Client:
             self._session.start_once("absences", partial(watch_absences, self._session, room, self._on_absence))
 
     def _on_absence(self, reason: Reason) -> None:
+        self._absence = reason
         if self._media is not None:
             self._media.suspend_sending(reason)
         self.emit(Event("absence", {"reason": reason}))
@@ -282,6 +285,8 @@ class Client:
             from palaver.client.media import MediaController
 
             self._media = MediaController(self)
+            if self._absence is not None:
+                self._media.suspend_sending(self._absence)
             self._watch_absences()
         return self._media
 
@@ -297,7 +302,7 @@ class Client:
         """Send a track to the room through the media node.
 
         `source` is camera, microphone, screen or screenAudio. The default is camera or microphone, depending on the
-        track's kind.
+        track's kind. After an absence, the publication is paused until `resume_sending`.
         """
         return await self.media.publish(track, source=source, label=label, paused=paused)
 
@@ -306,6 +311,7 @@ class Client:
 
         Ask the owner of a camera or microphone first. A program that plays a file can call this in its listener of the event.
         """
+        self._absence = None
         if self._media is not None:
             self._media.resume_sending()
 

@@ -85,6 +85,8 @@ class MediaController:
         self._route: Route = "direct"
         self._assignments = asyncio.Lock()
         """Lock that applies `youSubscriptions` events in their order."""
+        self._is_suspended = False
+        """Whether an absence has stopped all sending. Includes later publications, which programs make without asking."""
         self._closed = self._is_watching_silence = self._is_reporting = False
         self._tasks = TaskSet(lambda name, error: _log.warning("%s failed", name, exc_info=error))
         self._blocked_watch = BlockedWatch(client, self._connections)
@@ -150,6 +152,9 @@ class MediaController:
             raise MediaEnded("the client has left")
         publication = Publication(self, new_id(), track, source or DEFAULT_SOURCES[track.kind], label, paused)
         self.publications[publication.id] = publication
+        if self._is_suspended and not paused:
+            publication.suspend()
+            _log.warning("a new publication sends no media after an absence, until `resume_sending` is called")
         try:
             try:
                 await self._produce(publication)
@@ -174,6 +179,7 @@ class MediaController:
 
     def suspend_sending(self, reason: str) -> None:
         """Stop sending after an absence, until `resume_sending`."""
+        self._is_suspended = True
         for publication in self.publications.values():
             publication.suspend()
         self.calls.set_suspended(True)
@@ -181,10 +187,12 @@ class MediaController:
 
     async def _warn_if_suspended(self, reason: str) -> None:
         """Log why nothing is sent, unless a listener of the event has resumed."""
-        if self.calls.is_suspended or any(publication.is_suspended for publication in self.publications.values()):
+        is_held = any(publication.is_suspended for publication in self.publications.values())
+        if is_held or (self._is_suspended and self.calls.open):
             _log.warning("the client sends no media after an absence (%s), until `resume_sending` is called", reason)
 
     def resume_sending(self) -> None:
+        self._is_suspended = False
         for publication in self.publications.values():
             publication.end_suspension()
         self.calls.set_suspended(False)

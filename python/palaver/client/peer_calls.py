@@ -13,7 +13,7 @@ from contextlib import suppress
 
 from aiortc import MediaStreamTrack
 
-from palaver.client.errors import MediaEnded, RequestRefused, RequestTimeout
+from palaver.client.errors import MediaEnded, RequestRefused, RequestTimeout, SessionLost
 from palaver.client.events import Event
 from palaver.client.media_context import MediaContext
 from palaver.client.peer_call import PeerCall
@@ -36,7 +36,6 @@ class PeerCalls:
         """Open calls by peer id."""
         self.is_suspended = False
         """Whether calls send nothing because of an absence. Includes later calls, which programs make without asking."""
-        self._has_called = False
         self._media = media
         self._handler: CallHandler | None = None
         self._generations: dict[str, int] = {}
@@ -71,8 +70,8 @@ class PeerCalls:
         return call
 
     def set_suspended(self, is_suspended: bool) -> None:
-        """Stop or resume sending in all calls. A client that has neither made nor awaited a call has nothing to stop."""
-        self.is_suspended = is_suspended and (self._has_called or self._handler is not None)
+        """Stop or resume sending in all calls."""
+        self.is_suspended = is_suspended
         for call in self.open.values():
             call.set_suspended(self.is_suspended)
 
@@ -93,7 +92,8 @@ class PeerCalls:
             raise MediaEnded(f"there is already a call with {peer}")
         self.open[peer] = call = PeerCall(self._media, peer, self._end_call)
         call.on_replaced = self._offer_until_sent
-        self._has_called = True
+        if self.is_suspended:
+            _log.warning("a new call sends no media after an absence, until `resume_sending` is called")
         call.set_suspended(self.is_suspended)
         call.generation = self._generations.pop(peer, 0)
         return call
@@ -127,9 +127,10 @@ class PeerCalls:
 
     async def _offer_until_sent(self, call: PeerCall) -> None:
         """Offer the connection that replaces a silent one, however long the client has no socket."""
-        while call.pc.remoteDescription is None:
-            with suppress(RequestTimeout):
-                return await self._send_offer(call)
+        with suppress(SessionLost):  # the call ends with the session
+            while call.pc.remoteDescription is None:
+                with suppress(RequestTimeout):
+                    return await self._send_offer(call)
 
     async def _request_offer(self, peer: str) -> None:
         """Ask a peer, with `iceRestart`, to repeat an SDP offer that arrived before this side's call existed."""
@@ -204,7 +205,7 @@ class PeerCalls:
         if not await call.is_alive():
             async with call.lock:
                 await call.replace_connection()
-            await self._send_offer(call)
+            await self._offer_until_sent(call)
 
     def _on_peer_left(self, event: Event) -> None:
         self._generations.pop(event["peer"], None)

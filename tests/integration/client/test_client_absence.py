@@ -84,6 +84,31 @@ async def test_resume_after_standing_still_leaves_paused_what_the_program_has_pa
         assert bob.room.producers[secret.id].paused
 
 
+@pytest.mark.parametrize("had_media", [True, False])
+async def test_publication_and_first_call_after_an_absence_are_silent_until_the_program_resumes(
+    stand_still: Callable[[], None], caplog: pytest.LogCaptureFixture, had_media: bool
+) -> None:
+    async with running_node() as node, joined(node, "alice") as alice, joined(node, "bob") as bob:
+        if had_media:
+            await alice.publish(TestTone(), source="screenAudio")
+        absence = asyncio.create_task(alice.wait_for_absence())
+        await catch_up(alice, bob)
+        stand_still()
+        assert await absence == "away"
+        calls: list[PeerCall] = []
+        bob.answer_calls(lambda call: calls.append(call) or [TestTone()])
+        voice, call = await alice.publish(TestTone()), await alice.call_peer(bob.room.you.id, [TestTone()])
+        await wait_until(lambda: voice.id in bob.room.producers and bool(calls), "bob knows the track and the call")
+        sinks = [Sink((await bob.subscribe(voice.id)).track), await hear(calls[0])]
+        await (await hear(call)).wait_for_frames(25)
+        assert [sink.frames for sink in sinks] == [0, 0]
+        assert bob.room.producers[voice.id].paused
+        assert "a new publication sends no media" in caplog.text
+        alice.resume_sending()
+        for sink in sinks:
+            await sink.wait_for_frames()
+
+
 @pytest.mark.parametrize("mode", ["media", "p2p"])
 async def test_bots_keep_sending_after_an_absence(stand_still: Callable[[], None], mode: str) -> None:
     async with running_node() as node, asyncio.TaskGroup() as group:
@@ -132,6 +157,25 @@ async def test_connection_that_is_silent_for_30_s_is_closed_and_the_call_gets_a_
         for call in calls:
             await (await hear(call)).wait_for_frames()
         assert "closed" not in states
+
+
+async def test_session_that_is_lost_during_the_offer_of_a_new_connection_logs_no_failure(
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.setattr("palaver.client.peer_call.SILENCE_CHECK_SECONDS", 0.01)
+    async with contextlib.AsyncExitStack() as stack:
+        async with running_node() as node:
+            alice, bob = [await stack.enter_async_context(joined(node, name)) for name in ("alice", "bob")]
+            bob.answer_calls(lambda call: [])
+            call, settings = await alice.call_peer(bob.room.you.id, [TestTone()]), node.settings
+            await call.connected()
+        await wait_until(lambda: alice.state == "reconnecting", "alice has no socket")
+        monkeypatch.setattr("palaver.client.peer_call.monotonic", itertools.count(time.monotonic() + 60, 60).__next__)
+        await wait_until(lambda: call.offering, "alice offers a new connection")
+        async with running_node(settings), stack:
+            await wait_until(call.ended.is_set, "the call ends with the session")
+            await catch_up(alice, alice)
+    assert [record.message for record in caplog.records if record.exc_info] == []
 
 
 CALLER = """
