@@ -5,12 +5,14 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
+from functools import partial
 from typing import Final
 from zlib import crc32
 
 from msgspec.structs import replace
 
 from palaver.links.port import HEARTBEAT_SECONDS, SILENCE_SECONDS, CallLater, Links, NodeIncarnation
+from palaver.protocol.methods.session import MAX_NODES
 from palaver.rooms.event_ids import SLOTS
 from palaver.sharing import wire
 
@@ -28,6 +30,8 @@ STALL_SECONDS: Final = SILENCE_SECONDS - HEARTBEAT_SECONDS
 seconds. The value follows the shortest possible `cluster.link_timeout_seconds`, because that of other members may differ."""
 DRAIN_SECONDS: Final = 30.0
 """Time for which a draining node is assumed to disconnect clients, in seconds. Nodes do not announce their deadlines."""
+LOST_URL_SECONDS: Final = 3600.0
+"""Time for which clients may get the URL of a lost node for their failover, in seconds. Another machine may get the address."""
 PROBE_NUMBER: Final = 0
 """Reserved `ReplicationAckRequest.number` for requests that only check whether a member answers."""
 DEFAULT_REGION: Final = "local"
@@ -80,6 +84,16 @@ class NodeRoster:
         timed out."""
         self.client_urls: tuple[str, ...] = ()
         """WebSocket URLs at which nodes accept clients, including this one's."""
+        self.failover_urls: tuple[str, ...] = ()
+        """WebSocket URLs at which clients can resume if their node fails. Empty if this node has no links and no `cut_off_urls`.
+
+        A single URL counts, because a client may be connected to a node that is not listed, such as a starting or draining one.
+        """
+        self.cut_off_urls: tuple[str, ...] = ()
+        """Part of `failover_urls` that leads to lost nodes. Empty while more nodes are reachable than lost. Otherwise this node
+        may be the one that is cut off, and its clients may still reach the others."""
+        self._lost_urls: dict[str, float] = {}
+        """Times of the losses, by the WebSocket URL of the lost node, oldest first."""
         self.spans_regions = False
         """Whether this node and its linked members are in more than one region."""
         self.lost_at: dict[str, float] = {}
@@ -175,14 +189,6 @@ class NodeRoster:
     def region_of(self, member: NodeIncarnation) -> str:
         """Return the region of a linked member, and this node's region for any other."""
         return self._statuses.get(member, self._own_status).region
-
-    @property
-    def failover_urls(self) -> tuple[str, ...]:
-        """WebSocket URLs at which clients can resume if their node fails. Empty if this node has no links.
-
-        A single URL counts, because a client may be connected to a node that is not listed, such as a starting or draining one.
-        """
-        return self.client_urls if self._statuses else ()
 
     def distant_urls(self, home: NodeIncarnation) -> list[str]:
         """Return the WebSocket URLs that lead only to nodes outside the region of a client's `home`."""
@@ -308,7 +314,11 @@ class NodeRoster:
         if is_young and member.node not in self.refused:
             self._relink_deadlines[member.node] = self.clock() + RELINK_SECONDS
         is_closed = has_ended and not is_young
-        if self._statuses.pop(member).weight or member.node in self.returning:
+        status = self._statuses.pop(member)
+        if status.weight and status.client_url:
+            self._lost_urls[status.client_url] = now = self.clock()
+            self.later(LOST_URL_SECONDS, partial(self._forget_lost_url, status.client_url, now))
+        if status.weight or member.node in self.returning:
             (self.closed_at if is_closed else self.lost_at)[member.node] = self.clock()
         self.returning.pop(member.node, None)
         new_since = max(self._linked_at.pop(member), self.clock() - NEW_MEMBER_SECONDS)
@@ -317,6 +327,11 @@ class NodeRoster:
                 self._send_status_with_losses(newcomer)
         self._unconfirmed.discard(member)
         self.report_change()
+
+    def _forget_lost_url(self, url: str, lost_at: float) -> None:
+        if self._lost_urls.get(url) == lost_at:
+            del self._lost_urls[url]
+            self._update_client_urls()
 
     def expects_relink(self) -> bool:
         """Return whether a member is probably only missing because its new link is being replaced by another."""
@@ -384,6 +399,11 @@ class NodeRoster:
         self.client_urls = tuple(
             dict.fromkeys(status.client_url for status in statuses if status.weight and status.client_url)
         )
+        for status in statuses:
+            self._lost_urls.pop(status.client_url, None)
+        lost = tuple(reversed(self._lost_urls)) if len(self._lost_urls) >= len(self.client_urls) else ()
+        self.cut_off_urls = lost[: max(0, MAX_NODES - len(self.client_urls))]  # never in place of a reachable node
+        self.failover_urls = self.client_urls + self.cut_off_urls if self._statuses or lost else ()
 
     def report_change(self) -> None:
         self._update_client_urls()

@@ -630,12 +630,13 @@ class DeferredRoomRouter:
         return () if self.router is None else self.router.roster.failover_urls
 
     def sort_by_distance(self, client: Connection, urls: Sequence[str]) -> Sequence[str]:
-        """Move the URLs of nodes outside a client's region to the end."""
-        if self.router is None or not self.router.roster.spans_regions:
+        """Move the URLs of nodes outside a client's region to the end, followed only by those of lost nodes."""
+        if self.router is None or not (self.router.roster.spans_regions or self.router.roster.cut_off_urls):
             return urls
         home = client.home if isinstance(client, RemoteClient) else self.router.links.me
         distant = {url.replace("{host}", client.host) for url in self.router.roster.distant_urls(home)}
-        return sorted(urls, key=distant.__contains__)
+        lost = {url.replace("{host}", client.host) for url in self.router.roster.cut_off_urls}
+        return sorted(urls, key=lambda url: (url in lost, url in distant))
 
     def why_no_majority(self) -> str:
         return "" if self.router is None else self.router.majority.why_no_majority()

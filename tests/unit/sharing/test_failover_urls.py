@@ -60,6 +60,35 @@ def test_client_of_a_draining_node_keeps_the_failover_url_of_the_only_other_node
     assert alice.call("heartbeat", t=0)["nodes"] == [url(other)]
 
 
+@pytest.mark.parametrize(("names", "side"), [("ab", "a"), ("abc", "a"), ("abcde", "ab")])
+def test_clients_of_a_cut_off_side_keep_the_failover_urls_of_the_other_side(names: str, side: str) -> None:
+    cluster = WaitingCluster(*names)
+    alice = cluster.connect_at("a")
+    urls = alice.join(token=cluster.token("alice"))["nodes"]
+    cluster.partition(list(side), cluster.others(*side))
+    cluster.advance(3.0)
+    if alice.closed is None:
+        urls = alice.call("heartbeat", t=0).get("nodes", urls)
+    assert sorted(urls) == [url(name) for name in names]
+    urls = cluster.connect_at("a").join(token=cluster.token("alice"))["nodes"]
+    assert sorted(urls[: len(side)]) + sorted(urls[len(side) :]) == [url(name) for name in names]
+
+
+def test_failover_url_of_a_lost_node_is_dropped_at_once_by_a_majority_and_later_by_others(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("palaver.sharing.roster.LOST_URL_SECONDS", 5.0, raising=False)
+    cluster = WaitingCluster("a", "b", "c")
+    cluster.kill("c")
+    cluster.advance(3.0)
+    assert failover_urls(cluster, "a") == [url("a"), url("b")]
+    cluster.kill("b")
+    cluster.advance(3.0)
+    assert failover_urls(cluster, "a") == [url("a"), url("b")]
+    cluster.advance(3.0)
+    assert failover_urls(cluster, "a") == []
+
+
 def test_failover_urls_of_the_clients_own_region_come_first() -> None:
     locations = {name: ("eu" if name in "ab" else "us", "") for name in "abcdefghijk"}
     cluster = WaitingCluster(*locations, locations=locations)
