@@ -613,6 +613,9 @@ class DeferredRoomRouter:
     def is_closed_to(self, room: str, identity: str) -> bool:
         return self.router is not None and self.router.rooms.minority_gate.refuses(room, identity)
 
+    def awaits_merge(self, room: str) -> bool:
+        return self.router is not None and room in self.router.rooms.partition_merger.waiting
+
     def has_successor(self, room: str) -> bool:
         router = self.router
         return router is not None and any(node != router.links.me.node for node in router.roster.eligible)

@@ -7,7 +7,7 @@ from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
-from itertools import count
+from itertools import chain, count
 from typing import Any, Final, Literal, NamedTuple
 from weakref import WeakValueDictionary
 
@@ -233,9 +233,9 @@ class PartitionMerger:
         self._parked: deque[Offer] = deque(maxlen=MAX_PARKED)
         """Decisions of rooms that may still be open on another side of a partition."""
         self._ended: deque[_EndedMeeting] = deque(maxlen=MAX_PARKED)
-        self.waiting: list[Offer] = []
-        """Copies of this node's rooms that wait for the other side's bans and invitations, without which a merge could deliver
-        messages to somebody who is excluded."""
+        self.waiting: dict[str, list[Offer]] = {}
+        """Copies of this node's rooms, by room, that wait for the other side's bans and invitations, without which a merge
+        could deliver messages to somebody who is excluded."""
 
     @property
     def is_sending(self) -> bool:
@@ -322,8 +322,8 @@ class PartitionMerger:
     def merge_waiting(self) -> None:
         """Continue the merges that have waited for records. Call this whenever the records may have become complete."""
         if self.waiting and self.ownership.roster.is_in_sync():
-            waiting, self.waiting = self.waiting, []
-            for offer in waiting:
+            waiting, self.waiting = self.waiting, {}
+            for offer in chain.from_iterable(waiting.values()):
                 self._deliver(offer)
 
     def _deliver(self, offer: Offer) -> None:
@@ -336,7 +336,7 @@ class PartitionMerger:
         elif owner == self.links.me and self._is_outdated(offer.snapshot):
             offer.on_merged()
         elif owner == self.links.me and not self.ownership.roster.is_in_sync():
-            self.waiting.append(offer)
+            self.waiting.setdefault(offer.snapshot.room.id, []).append(offer)
         elif owner == self.links.me:
             self.merge(*offer)
         elif owner == NO_OWNER:

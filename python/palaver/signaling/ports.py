@@ -384,6 +384,9 @@ class ClientForwarder(ClusterLosses, Protocol):
     def is_closed_to(self, room: str, identity: str) -> bool:
         """Return whether an identity without a seat must stay out of a call, because this node is part of a minority."""
 
+    def awaits_merge(self, room: str) -> bool:
+        """Return whether a room's copy from the other side of a partition has arrived, and is not merged yet."""
+
     def has_successor(self, room: str) -> bool:
         """Return whether another node could take over a room of this node, including one that is about to be opened."""
 

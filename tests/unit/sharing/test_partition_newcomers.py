@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from harness.simulation.nodes import Cluster, ClusterClient
+from harness.simulation.nodes import Cluster, ClusterClient, DelayedCluster, WaitingClient
 from harness.simulation.plane import Refusal
 from harness.simulation.webhook_cluster import WebhookCluster
 
@@ -282,3 +282,32 @@ def test_application_learns_that_an_excluded_newcomer_has_left(cut_off: str) -> 
     events = [event for event in cluster.taken if event.get("participant", {}).get("identity") == "eve"]
     assert sorted(event["event"] for event in events) == ["participant_joined", "participant_left"]
     assert sum("locked" in str(event) for event in events) == 1
+
+
+class SlowCluster(DelayedCluster):
+    client = WaitingClient
+
+
+def test_resume_that_precedes_the_merge_does_not_meet_the_excluded_stranger() -> None:
+    cluster = SlowCluster("a", "b", "c")
+    call = Call(cluster, "owner", has_ada=False)
+    call.enter("host 2", call.there)
+    call.cut()
+    host = call.people["host 2"]
+    host.call("lockRoom")
+    for number in range(200):  # the merge waits for the records of these rooms, which take several round trips
+        token = cluster.token(f"host of {number}", "owner", room=f"other {number}")
+        other = cluster.connect_at(call.there, bearer=token)
+        other.call("join", room=f"other {number}")
+        other.call("lockRoom")
+    eve = call.enter("eve", call.here)
+    cluster.heal_partition()
+    for _ in range(200):
+        cluster.advance(0.005)
+        if host.closed is not None and "host 2" not in call.resume_all():
+            host = call.people["host 2"]
+            host.call("sendMessage", topic="chat", data="new secret")
+    assert "new secret" not in str(eve.events)
+    assert eve.peer not in call.received["host 2"] + str(host.events)
+    assert "new secret" in str(call.host.events)
+    assert eve.closed is not None

@@ -87,6 +87,8 @@ from palaver.signaling.ports import (
 JOINS_IN_FLIGHT: Final = 4
 """Maximum number of joins of one identity that wait for the media node or the application's authorization. Such joins use
 resources before the participant counts towards any limit."""
+RETRY_MERGE_MS: Final = 100
+"""Retry delay for a resume in a room whose merge waits for the records of other nodes, in ms."""
 RETRY_ELSEWHERE_MS: Final = 500
 """Retry delay for a client whose session is unknown here but may exist on a node that this one has lost contact with, in ms."""
 PAGE: Final = 200
@@ -203,6 +205,9 @@ class SessionHandler:
         refuse_media(params, "a resumed session keeps its media: send offers and create producers afterwards")
         self.auth.check_bans(claims, params.room)
         self.sessions.check_renewal(params.room, claims)
+        if self.forwarding is not None and self.forwarding.awaits_merge(params.room):
+            # The client would meet newcomers whom its side has excluded, and repeat its messages to them.
+            raise ProtocolError("unavailable", "the room is being merged after a partition", after_ms=RETRY_MERGE_MS)
         missed = self.resume_session(message, claims, params.room, resume)
         result = self.join_result(message)
         result.resumed = True
