@@ -364,6 +364,14 @@ class BanStore(ReplicatedStore[BanRecord]):
         bans = (self._active[id] for id in self._by_invitation.get(invitation, ()))
         return any(ban.bans_from(room) and not ban.has_expired(now) for ban in bans)
 
+    def excluded_at(self, identity: str, room: str, acted_at: float, now: float) -> float | None:
+        """Return the time of an identity's ban from a room, or of a revocation of its tokens since `acted_at`, or None."""
+        for record in self.covering(identity, now):
+            at = max(record.made_at, record.before or 0.0)  # an extended revocation keeps its first `made_at`
+            if record.room in ("", room) and (record.kind == "ban" or acted_at <= at):
+                return at
+        return None
+
     def check_token(self, claims: Claims, now: float, room: str = "") -> None:
         """Raise ProtocolError token_revoked if the token is revoked everywhere, in `room`, or in the room that it names."""
         for record in self.covering(claims.identity, now):

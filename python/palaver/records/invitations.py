@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hmac
+import math
 import re
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
@@ -20,6 +21,7 @@ from palaver.protocol.methods.invitation import MAX_USES, CreateInvitation, Invi
 from palaver.protocol.types import Role
 from palaver.records.replicated_store import ReplicatedEntryStore, VersionedEntry
 from palaver.records.write_queue import Change, durable
+from palaver.rooms.observer import OPERATOR
 from palaver.rooms.reserved import check_not_reserved
 from palaver.rooms.rights import OWN_NAME, RANK, Claims, Grants, is_moderator
 from palaver.settings import LiveSettings
@@ -86,7 +88,7 @@ class Revocation(NamedTuple):
     role: Role
     """Role that the revoked invitation has given."""
     at: float
-    """Time of the revocation, in seconds since the Unix epoch."""
+    """Time of the revocation, or of the exclusion of the creator, in seconds since the Unix epoch."""
 
 
 class InvitationWithGuests(NamedTuple):
@@ -110,8 +112,11 @@ class InvitationWithGuests(NamedTuple):
         """
         if reason == "revoked" or guest not in self.guests:
             return False
-        # Anybody with the code can append ENCODER_SUFFIX, so that suffix does not prove an earlier join.
-        return reason == "used" or guest != _letters_of(f"{self.record.code}~{ENCODER_SUFFIX}".encode(), GUEST_LETTERS)
+        return reason == "used" or not self.is_encoder(guest)
+
+    def is_encoder(self, guest: str) -> bool:
+        """Return whether a guest has appended ENCODER_SUFFIX. Anybody with the code can, so it proves no earlier join."""
+        return guest == _letters_of(f"{self.record.code}~{ENCODER_SUFFIX}".encode(), GUEST_LETTERS)
 
     def unavailable_reason(self, now: float) -> str | None:
         """Return why the invitation admits no new guests ("revoked", "ended" or "used"), or None if it still does."""
@@ -144,11 +149,14 @@ class Invitations:
         *,
         check_lifetime: Callable[[float], None] = lambda seconds: None,
         has_banned_guest: Callable[[str, str], bool] = lambda id, room: False,
+        excluded_at: Callable[[str, str, float], float | None] = lambda identity, room, acted_at: None,
+        keeps_seat: Callable[[str, str], bool] = lambda identity, room: False,
     ) -> None:
         """Create the invitation service, which stores its invitations in `store`.
 
         `node` is this node's name, unique in the cluster. `wall()` returns seconds since the Unix epoch, and `entropy(n)` returns
         n random bytes. `settings` has the default grants of guests. `has_banned_guest` takes an invitation's id and room.
+        `excluded_at` is `BanStore.excluded_at` for the present time, and `keeps_seat` is `RuleStore.keeps_seat`.
         """
         self._store = store
         self.writes = store.writes
@@ -157,6 +165,8 @@ class Invitations:
         self._entropy = entropy
         self._check_lifetime = check_lifetime
         self._has_banned_guest = has_banned_guest
+        self._excluded_at = excluded_at
+        self._keeps_seat = keeps_seat
         self._settings = settings
 
     # --- interface for moderators ---
@@ -190,6 +200,11 @@ class Invitations:
         record = InvitationRecord(room, code, by, now, request.role, request.uses, request.knock, request.name)
         if self._has_revoked_origin(record):
             rule = "the invitation with which you have joined is revoked, so you cannot invite others"
+            raise ProtocolError("forbidden", rule, need="role")
+        if self._creator_excluded_at(record) is not None:
+            rule = (
+                "you or the creator of your invitation have been excluded from this room, so you cannot invite others"
+            )
             raise ProtocolError("forbidden", rule, need="role")
         until = None if request.ttl_s is None else now + request.ttl_s
         yield from self._store.put(ENTRY_KIND, id, _encode(record), until)
@@ -238,26 +253,35 @@ class Invitations:
             self._drop_guests(revoked)
 
     def is_revoked(self, id: str) -> bool:
-        return self.find_revocation(id) is not None
+        entry = self._store.get(ENTRY_KIND, id)
+        return entry is not None and _is_revocation(entry)
 
     def find_revocation(self, id: str) -> Revocation | None:
+        """Return when an invitation has stopped giving its role, because it is revoked or its creator is excluded."""
         entry = self._store.get(ENTRY_KIND, id)
-        if entry is None or not _is_revocation(entry):
+        if entry is None or entry.gone or id.endswith(GUESTS_SUFFIX):
             return None
-        return Revocation(_decode_record(entry.body).role, entry.end)
+        record = _decode_record(entry.body)
+        at = entry.end if record.revoked else self._creator_excluded_at(record)
+        return None if at is None else Revocation(record.role, at)
+
+    def hosts_since(self, id: str) -> float:
+        """Return the Unix time at which the operator has created an invitation, or infinity for a participant's invitation."""
+        invitation = self._find(id)
+        return invitation.record.made_at if invitation is not None and invitation.record.by == OPERATOR else math.inf
 
     def on_role_ended(self, listener: Callable[[str, bool], object]) -> None:
-        """Call `listener` with a room whose guests or invitations may have a role from a revoked invitation.
+        """Call `listener` with the room of an invitation that is revoked, or that a guest has created.
 
-        The second argument is True for a revocation, and False for an invitation that a guest has created. The listener must not
-        use the store, which is just reporting its changes.
+        The second argument is whether guests lose a role. The listener must not use the store, which is just reporting its
+        changes.
         """
 
         def changed(entry: VersionedEntry) -> None:
             if not entry.gone and not entry.id.endswith(GUESTS_SUFFIX):
                 record = _decode_record(entry.body)
-                if record.is_privileged if record.revoked else invitation_of(record.by):
-                    listener(record.room, record.revoked)
+                if record.revoked or invitation_of(record.by):
+                    listener(record.room, record.revoked and record.is_privileged)
 
         self._store.subscribe(ENTRY_KIND, changed)
 
@@ -332,7 +356,7 @@ class Invitations:
             raise ProtocolError("token_invalid", rule)
         record = invitation.record
         guest = _letters_of(token.encode(), GUEST_LETTERS)
-        return Claims(
+        claims = Claims(
             identity=f"guest-{invitation.id}-{guest}",
             expires_at=record.made_at + CLAIMS_SECONDS,
             key_id="",
@@ -350,9 +374,10 @@ class Invitations:
             has_default_metadata_grant=True,
             chosen=(OWN_NAME,),  # the name in an invitation is a suggestion
         )
+        return self.without_revoked_role(claims)
 
     def without_revoked_role(self, claims: Claims) -> Claims:
-        """Return the claims of a token, without the role of a revoked invitation. Guests get tokens when they are moved."""
+        """Return claims without a role that the holder's invitation no longer gives. Moved guests have that role in a token."""
         if not claims.identity.startswith("guest-") or RANK[claims.role] <= RANK[ROLE_AFTER_REVOCATION]:
             return claims
         revocation = self.find_revocation(invitation_of(claims.identity) or "")
@@ -373,6 +398,12 @@ class Invitations:
             raise ProtocolError("invitation_over", _END_MESSAGES["ended"], why="ended")
         guest = claims.identity[-GUEST_LETTERS:]
         reason = invitation.unavailable_reason(self._wall())
+        if (
+            reason == "revoked"
+            and not invitation.is_encoder(guest)
+            and self._keeps_seat(claims.identity, invitation.record.room)
+        ):
+            return False
         if reason is not None and not invitation.admits_again(guest, reason):
             raise ProtocolError("invitation_over", _END_MESSAGES[reason], why=reason)
         return guest not in invitation.guests and self._needs_approval(invitation)
@@ -388,13 +419,13 @@ class Invitations:
         elif claims.identity[-GUEST_LETTERS:] not in invitation.guests:
             if invitation.used == invitation.record.uses:
                 raise ProtocolError("invitation_over", _END_MESSAGES["used"], why="used")
-            if self._has_banned_guest(invitation.id, invitation.record.room):
+            if self._is_known_to_excluded(invitation):
                 raise ProtocolError("room_locked", "new guests of this invitation need approval", mode="knock")
 
     def delays_join(self, claims: Claims) -> bool:
         """Return whether `count_guest` has to wait for the disk."""
         invitation = self._find(claims.invitation) if claims.invitation and self.writes.writer else None
-        if invitation is None or invitation.record.uses is None:
+        if invitation is None or invitation.record.uses is None or invitation.record.revoked:
             return False
         return claims.identity[-GUEST_LETTERS:] not in invitation.guests
 
@@ -407,7 +438,7 @@ class Invitations:
         `check_join` raises if the join has become impossible while it waited, so that it takes no use.
         """
         invitation, guest = self._find(claims.invitation), claims.identity[-GUEST_LETTERS:]
-        if invitation is None or guest in invitation.guests:
+        if invitation is None or guest in invitation.guests or invitation.record.revoked:  # see `check`
             return
         ends_soon = invitation.until is not None and invitation.until - self._wall() < MAX_CALL_SECONDS
         if invitation.record.uses is not None:
@@ -417,10 +448,30 @@ class Invitations:
             self._record_behind(invitation, guest)
 
     def _needs_approval(self, invitation: InvitationWithGuests) -> bool:
-        """Return whether newcomers knock. They do during a guest's ban, because that guest can choose another identity."""
-        return invitation.record.knock or self._has_banned_guest(invitation.id, invitation.record.room)
+        return invitation.record.knock or self._is_known_to_excluded(invitation)
+
+    def _is_known_to_excluded(self, invitation: InvitationWithGuests) -> bool:
+        """Return whether a banned guest or an excluded creator could use an invitation to return with another identity."""
+        record = invitation.record
+        return self._has_banned_guest(invitation.id, record.room) or self._creator_excluded_at(record) is not None
 
     # --- revocations ---
+
+    def _creator_excluded_at(self, record: InvitationRecord) -> float | None:
+        """Return when a ban or a revocation of tokens has excluded an invitation's creator, or None.
+
+        A creator who is a guest may be the creator of that guest's own invitation, so the search continues there.
+        """
+        creators = {OPERATOR}
+        while record.by not in creators:
+            if (at := self._excluded_at(record.by, record.room, record.made_at)) is not None:
+                return at
+            creators.add(record.by)
+            id = invitation_of(record.by)
+            origin = self._find(id) if id else None
+            if origin is not None and origin.record.has_allowed(record):
+                record = origin.record
+        return None
 
     def _has_revoked_origin(self, record: InvitationRecord) -> bool:
         """Return whether the creator of an invitation has had the necessary role from an invitation that is revoked."""

@@ -157,6 +157,13 @@ class RuleStore:
         """Return whether a closed room would reopen with the state of its last meeting."""
         return self.find(id).is_in_force or self.content.has(id)
 
+    def keeps_seat(self, identity: str, id: str) -> bool:
+        """Return whether an identity is in a room with stored rules, or is awaited after a failure, a timeout or a reload."""
+        if id in self.sessions.rooms and identity in self.sessions.rooms[id].peer_of:
+            return True
+        absent = self._schedules[id].absent if id in self._schedules else {}
+        return self.wall() < max(absent.get(identity, 0.0), self.sessions.rules_at(id).returning.get(identity, 0.0))
+
     def load(self, id: str, record: StoredRules, *, has_prepared_lock: bool) -> RoomRules:
         """Return the rules of a record, for a room that is not open."""
         rules = self.sessions.rules.create(self.sessions.now())

@@ -53,11 +53,12 @@ def decide_entry(
 def decide_renewal(token: Claims, rules: RuleViews, present: Member, now: float) -> tuple[Role, ClaimOverrides | None]:
     """Return the role and the application's overrides with which a participant continues after presenting another token.
 
-    Clients fetch tokens by themselves, so a token with the role of the previous one is no decision about the role.
+    Clients fetch tokens by themselves, so a token with the role of the previous one is no decision about the role. Nor
+    is a guest's pass, whose role changes with a revocation that the room has applied already.
     """
     previous, overrides = present.session.token_claims, present.session.decision
     overrides = (overrides and overrides.with_token(token)) or rules.role_revocations.overrides_of(token)
-    if previous is None or token.role == previous.role:
+    if previous is None or token.role == previous.role or token.invitation:
         return present.role, overrides
     if overrides and overrides.role and RANK[token.role] < min(RANK[previous.role], RANK[overrides.role]):
         overrides = replace(overrides, role=token.role)  # a login never voids overrides, but must be able to demote

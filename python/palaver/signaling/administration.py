@@ -138,7 +138,9 @@ class ModerationService:
     """Function that sends a participant a token with its changed grants, if this node can sign one."""
     features: list[SignalingFeature] = field(init=False, default_factory=list)
     _rooms_to_check: dict[str, bool] = field(init=False, default_factory=dict)
-    """Rooms whose invitations have changed since `_follow_invitations`, each with whether a change was a revocation."""
+    """Rooms whose invitations have changed since `_follow_invitations`, each with whether guests lose a role."""
+    _ban_scopes: set[str] = field(init=False, default_factory=set)
+    """Rooms of the bans and revocations since `_follow_bans`. The empty name stands for all rooms."""
 
     def __post_init__(self) -> None:
         self.invitations.on_role_ended(self._check_invitations_soon)
@@ -432,6 +434,9 @@ class ModerationService:
         for record in records:
             self._end_standings(identity, record.room, actor)
             self._approve_other_guests(record)
+            if not self._ban_scopes:
+                self.sessions.timers.call_at(self.sessions.now(), self._follow_bans)
+            self._ban_scopes.add(record.room)
         for record, listener in product(records, self.sessions.ban_listeners):
             listener(identity, record.room)
         return len(covered)
@@ -444,6 +449,16 @@ class ModerationService:
             present = room.participants.values()
             earlier = (guest.identity for guest in present if guest.joined_at <= record.made_at * 1000)
             self.invitations.approve_present(id, earlier)
+
+    def _follow_bans(self) -> None:
+        """End the roles from the invitations of excluded creators, and let their earlier guests reload without knocking."""
+        scopes, self._ban_scopes, rooms = self._ban_scopes, set(), self.sessions.rooms
+        for room in [*rooms.values()] if "" in scopes else [rooms[id] for id in sorted(scopes) if id in rooms]:
+            for id, guests in _guests_by_invitation(room).items():
+                if (exclusion := self.invitations.find_revocation(id)) is not None:
+                    earlier = (guest.identity for guest in guests if guest.joined_at <= exclusion.at * 1000)
+                    self.invitations.approve_present(id, earlier)
+            self.end_revoked_roles(room)
 
     def _end_standings(self, identity: str, scope: str, actor: Principal) -> None:
         """End the promotions and admissions of an identity in the rooms where it is absent. An empty `scope` is all rooms."""
@@ -506,8 +521,14 @@ class ModerationService:
             self.end_revoked_roles(self.sessions.rooms[room])
         return bool(revoked)
 
+    def _keep_seats(self, room: Room) -> None:
+        """Have a room stored with its members if it has guests of a revoked invitation, who have no other way to return."""
+        for id, (guest, *_) in _guests_by_invitation(room).items():
+            if self.invitations.is_revoked(id):  # only a room with a decision is stored, and one suffices
+                room.decide({("removal", guest.identity, "invitation"): False}, OPERATOR.identity, by=None)
+
     def end_revoked_roles(self, room: Room) -> None:
-        """Demote the guests who have their role from a revoked invitation, and not from a promotion or a later `setRole`."""
+        """Demote the guests who have their role from an invitation that no longer gives it, and not from a later `setRole`."""
         kept = RANK[ROLE_AFTER_REVOCATION]
         for guest in [participant for participant in room.participants.values() if participant.rank > kept]:
             id = invitation_of(guest.identity)
@@ -517,21 +538,23 @@ class ModerationService:
             decisions = room.rules.table.get(("role", guest.identity, ""), ())
             if not any(
                 decision.stamp.at >= revocation.at * 1e6
-                and not self.invitations.is_revoked(invitation_of(decision.stamp.author) or "")
+                and not self.invitations.find_revocation(invitation_of(decision.stamp.author) or "")
                 for decision in decisions
             ):
                 self._assign_role(room, guest, ROLE_AFTER_REVOCATION, OPERATOR.identity, EXTERNAL_ACTOR)
 
-    def _check_invitations_soon(self, room: str, is_revocation: bool) -> None:
+    def _check_invitations_soon(self, room: str, ends_role: bool) -> None:
         if not self._rooms_to_check:
             self.sessions.timers.call_at(self.sessions.now(), self._follow_invitations)
-        self._rooms_to_check[room] = is_revocation or self._rooms_to_check.get(room, False)
+        self._rooms_to_check[room] = ends_role or self._rooms_to_check.get(room, False)
 
     def _follow_invitations(self) -> None:
         """Apply the revocations of invitations from any node or worker."""
         changed, self._rooms_to_check = self._rooms_to_check, {}
         for id in changed:
             self.invitations.revoke_orphans(id)
+            if id in self.sessions.rooms:
+                self._keep_seats(self.sessions.rooms[id])
         for room in [*self.sessions.rooms.values()] if any(changed.values()) else ():  # guests may have been moved
             self.end_revoked_roles(room)
 
@@ -644,6 +667,14 @@ def _check_may_change(room: Room, actor: Principal) -> None:
 def _check_version(room: Room, expected: int | None) -> None:
     if expected is not None and expected != room.version:
         raise ProtocolError("conflict", "the room has changed meanwhile", version=room.version)
+
+
+def _guests_by_invitation(room: Room) -> dict[str, list[Participant]]:
+    guests: dict[str, list[Participant]] = {}
+    for participant in room.participants.values():
+        if id := invitation_of(participant.identity):
+            guests.setdefault(id, []).append(participant)
+    return guests
 
 
 def _rank_by_token(participant: Participant) -> int:

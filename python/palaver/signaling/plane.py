@@ -159,9 +159,11 @@ class SignalingPlane:
             live,
             check_lifetime=self.cluster_clock.check_lifetime,
             has_banned_guest=lambda id, room: self.rulings.bans_guest_of(id, room, wall()),
+            excluded_at=lambda identity, room, acted_at: self.rulings.excluded_at(identity, room, acted_at, wall()),
+            keeps_seat=lambda identity, room: self.rule_store.keeps_seat(identity, room),
         )
         self.administration = ModerationService(self.sessions, self.rulings, wall, self.invitations)
-        self.rule_store = RuleStore(self.register, self.sessions, forwarding, wall)
+        self.rule_store: RuleStore = RuleStore(self.register, self.sessions, forwarding, wall)
         self.prepared: PreparedRooms = PreparedRooms(
             self.register, self.sessions, self.streams, self.administration, self.rule_store, wall
         )

@@ -164,3 +164,85 @@ def test_revocation_ends_the_role_that_a_guest_has_taken_to_another_room(stage: 
     moved.call("leave")
     stage.advance(7200)
     assert stage.connect().join("breakout", token=token)["you"]["role"] == "participant"
+
+
+@pytest.mark.parametrize("fault", ["none", "crash"])
+@pytest.mark.parametrize("exclusion", ["ban", "revokeBefore"])
+@pytest.mark.parametrize("creator", ["token holder", "guest"])
+def test_excluded_moderator_knocks_without_the_role_at_their_own_links(
+    creator: str, exclusion: str, fault: str
+) -> None:
+    cluster = EntryCluster("a", "b", "c")
+    host = cluster.enter_at("a", "host", role="owner")
+    if creator == "guest":
+        moderator = enter(cluster, "b", host.call("createInvitation", role="moderator"), "mona")
+    else:
+        moderator = cluster.enter_at("b", "mona", role="moderator")
+    own, ordinary = moderator.call("createInvitation", role="moderator"), moderator.call("createInvitation")
+    second_tab, anna = enter(cluster, "c", own, "second"), enter(cluster, "c", ordinary, "anna")
+    spare = second_tab.call("createInvitation", role="moderator")
+    cluster.advance(1.0)
+    how = {"ttlS": 3600} if exclusion == "ban" else cluster.wall
+    host.call("kickUser", peer=moderator.peer, **{exclusion: how})
+    cluster.advance(1.0)
+    assert [event["role"] for event in second_tab.take("youRole")] == ["participant"]
+    anna.call("leave")
+    if fault == "crash":
+        cluster.restart(is_planned=False)
+        host = cluster.enter_at("a", "host", role="owner")
+    assert outcome(cluster, "b", ordinary, "anna") == "in"
+    assert [outcome(cluster, "b", link, "new-tab") for link in (own, spare, ordinary)] == ["knock"] * 3
+    host.call("admit", identity=host.take("peerKnocking")[0]["identity"])
+    assert role_of(enter(cluster, "b", own, "new-tab")) == "participant"
+    host.call("lockRoom")
+    assert outcome(cluster, "b", own, "late") != "in"
+
+
+def test_link_gives_its_role_again_after_the_ban_of_its_creator(stage: Stage, owner: Client) -> None:
+    moderator, waiting = stage.enter("mona", role="moderator"), stage.connect()
+    link = moderator.call("createInvitation", role="moderator")
+    identity = waiting.call("auth", token=f"{link['code']}~authenticated")["identity"]
+    stage.plane.administration.ban("mona", "", 60, "", OPERATOR)
+    owner.call("admit", identity=identity)
+    assert role_of(waiting) == "participant"
+    stage.advance(61)
+    assert role_of(guest(stage, link, "cohost")) == "moderator"
+
+
+@pytest.mark.parametrize("fault", ["restart", "crash"])
+@pytest.mark.parametrize("options", [{}, {"uses": 5}, {"role": "moderator"}], ids=str)
+def test_guest_of_a_revoked_link_returns_after_a_restart_unless_they_had_left(
+    fault: str, options: dict[str, Any]
+) -> None:
+    cluster = EntryCluster("a", "b", "c")
+    host = cluster.enter_at("a", "host", role="owner")
+    link = host.call("createInvitation", **options)
+    enter(cluster, "b", link, "anna")
+    enter(cluster, "b", link, "ben").call("leave")
+    host.call("revokeInvitation", id=link["id"])
+    cluster.advance(1.0)
+    cluster.restart(is_planned=fault == "restart")
+    cluster.enter_at("a", "host", role="owner")
+    for node in cluster.nodes:
+        assert cluster.connect_at(node).call("auth", token=f"{link['code']}~annaxxxx")["role"] == "participant"
+    anna = enter(cluster, "c", link, "anna")
+    assert role_of(anna) == "participant"
+    anna.call("leave")
+    assert {outcome(cluster, "b", link, tab) for tab in ("anna", "ben", "new-tab")} == {"revoked"}
+
+
+@pytest.mark.parametrize("absence", ["reload", "timeout"])
+def test_guest_of_a_revoked_link_returns_after_a_reload_or_a_timeout(stage: Stage, owner: Client, absence: str) -> None:
+    link = owner.call("createInvitation", role="moderator" if absence == "timeout" else "participant")
+    anna, ben = guest(stage, link, "anna"), guest(stage, link, "ben")
+    owner.call("revokeInvitation", id=link["id"])
+    stage.advance(1)
+    owner.call("kickUser", peer=ben.peer)
+    if absence == "reload":
+        anna.call("leave", mayReturn=True)
+    else:
+        anna.lose()
+        stage.advance(120)
+    assert role_of(guest(stage, link, "anna")) == "participant"
+    with pytest.raises(Refusal, match="revoked"):
+        guest(stage, link, "ben")

@@ -253,6 +253,8 @@ class SessionHandler:
         The participant replaces `earlier_session`, which remains from a join with an offer whose reply was lost.
         """
         session = message.caller.session
+        if claims.invitation:  # the guest may have authenticated long before
+            claims = self.auth.invitations.without_revoked_role(claims)
         parts = () if open_room is None else open_room.parts
         for part in parts:
             part.check_join(claims)
