@@ -10,6 +10,7 @@ from io import BufferedReader
 from typing import Final
 from weakref import WeakSet
 
+import msgspec
 from aiohttp import web
 
 from palaver.admin import AdminResponse
@@ -152,6 +153,9 @@ def _recordings_entrance(
             raise HttpError(listed.status, error_of(listed)[1])
         if not id:
             return web.Response(body=listed.body, content_type="application/json", headers=headers)
+        allowed = msgspec.json.decode(listed.body)
+        if allowed.get("limited") and all(entry["id"] != id for entry in allowed["recordings"]):
+            raise HttpError(HTTPStatus.NOT_FOUND, "there is no such recording among those that your role gives you")
         if sum(not file.closed for file in downloads) >= MAX_DOWNLOADS:
             raise HttpError(HTTPStatus.TOO_MANY_REQUESTS, f"this node is already sending {MAX_DOWNLOADS} files")
         downloads.add(file := await open_recording(id, name, room))

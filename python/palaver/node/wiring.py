@@ -340,7 +340,7 @@ class NodeComponents(NodeParts):
         recordings.wait_until_stored = mixes.wait_until_stored
         recordings.why_no_upload = why_no_upload
         mixes.interrupted_id = recordings.interrupted_id
-        self.finished_recordings = FinishedRecordings(mixes, plane.invitations.is_revoked)
+        self.finished_recordings = FinishedRecordings(mixes, plane.invitations)
         self.doors = ProtocolAdapters(
             settings.doors,
             gateway,

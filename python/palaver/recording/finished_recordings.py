@@ -9,6 +9,7 @@
 
 from __future__ import annotations
 
+import math
 import time
 from collections.abc import Callable
 from io import BufferedReader
@@ -27,7 +28,8 @@ from palaver.recording import part_folder
 from palaver.recording.eraser import Erasure, is_folder_name
 from palaver.recording.mixes import MixManager, PartReport
 from palaver.recording.recording_result import reopened_status
-from palaver.rooms.rights import RANK, is_moderator
+from palaver.records.invitations import Invitations, invitation_of
+from palaver.rooms.rights import RANK, Claims, is_moderator
 from palaver.storage.disk_threads import read_disk
 
 DELETE_SECONDS: Final = 6.0
@@ -60,9 +62,10 @@ class ChangeReport(Params):
 class FinishedRecordings:
     """Coordinator of the requests at the node that the operator asks, and their handler at every node."""
 
-    def __init__(self, mixes: MixManager, is_invitation_revoked: Callable[[str], bool] = lambda id: False) -> None:
+    def __init__(self, mixes: MixManager, invitations: Invitations | None = None) -> None:
+        """Create the operations. Without `invitations`, only the operator can list recordings."""
         self._mixes = mixes
-        self._is_invitation_revoked = is_invitation_revoked
+        self._invitations = invitations
         self._inspect = Operation(
             "GET", "/parts/{id}/files", "inspectRecording", "", self._inspect_here, PartReport | None
         )
@@ -96,23 +99,38 @@ class FinishedRecordings:
         return await read_disk(self._mixes.folder_of(""), lambda: files[name].open("rb"))
 
     async def _list(self, call: OperationCall) -> dict[str, Any]:
-        """List a room's recordings at all nodes, with their files on this disk. A caller must moderate the room right now."""
-        if (caller := call.caller) is not None:
-            caller.grants.check_room(call.path["room"])
-            room = self._mixes.sessions.rooms.get(call.path["room"])
-            person = room and room.find_participant(caller.identity)
-            joined = person.session.token_claims if person and is_moderator(person.role) else None
-            if not joined or RANK[caller.role] < RANK[joined.role]:  # the identity alone does not raise a lesser token
-                raise ProtocolError("forbidden", "only moderators who are in the room get its recordings", need="role")
-            if is_moderator(joined.role) and self._is_invitation_revoked(joined.invitation):
-                raise ProtocolError("forbidden", "the invitation that made you a moderator is revoked", need="role")
+        """List a room's recordings at all nodes, with their files on this disk. `limited`: the caller gets no others."""
+        is_allowed = None if call.caller is None else self._authorize(call.caller, call.path["room"])
         query = {"room": call.new_room, "cluster": "true", "unmixed": "true", "limit": "1000"}
         response = await self._mixes.administer(AdminRequest("listMixes", {}, query))
         page = msgspec.json.decode(response.body, type=api.MixPage)
-        return {
-            "recordings": await read_disk(self._mixes.folder_of(""), list, map(self._entry_of, page.mixes)),
-            "silent": page.silent,
-        }
+        entries = map(self._entry_of, filter(is_allowed, page.mixes))
+        listed = {"recordings": await read_disk(self._mixes.folder_of(""), list, entries), "silent": page.silent}
+        return listed if is_allowed is None else listed | {"limited": True}
+
+    def _authorize(self, caller: Claims, name: str) -> Callable[[Mix], bool] | None:
+        """Return the filter for the recordings that a caller may get, or None for all. Raise ProtocolError forbidden.
+
+        A room's name may have served other people, so only the application and the operator give access to earlier meetings.
+        """
+        assert self._invitations is not None, "a node with a gateway has invitations"
+        caller.grants.check_room(name)
+        room = self._mixes.sessions.rooms.get(name)
+        person = room and room.find_participant(caller.identity)
+        joined = person.session.token_claims if person and is_moderator(person.role) else None
+        # The identity alone does not raise a lesser token.
+        if not room or not person or not joined or RANK[caller.role] < RANK[joined.role]:
+            raise ProtocolError("forbidden", "only moderators who are in the room get its recordings", need="role")
+        if self._invitations.is_revoked(joined.invitation) and is_moderator(joined.role):
+            raise ProtocolError("forbidden", "the invitation that made you a moderator is revoked", need="role")
+        decision = person.session.decision
+        if (decision and decision.role and is_moderator(decision.role)) or (
+            is_moderator(joined.role) and invitation_of(joined.identity) is None
+        ):
+            return None
+        since = self._invitations.hosts_since(joined.invitation) if is_moderator(joined.role) else math.inf
+        epoch = room.log.epoch
+        return lambda mix: mix.epoch == epoch or mix.started >= since
 
     def _entry_of(self, mix: Mix) -> dict[str, Any]:
         folder = self._mixes.folder_of(mix.id)

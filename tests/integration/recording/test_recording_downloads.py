@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import os
+import time
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack
 from pathlib import Path
@@ -92,10 +93,10 @@ async def test_only_the_current_moderators_of_a_room_get_its_recording(
     knocking = (await host.call("createInvitation", role="moderator", knock=True))["code"]
     invitation = await host.call("createInvitation", role="moderator")
     invited = await join(stack, node, f"{invitation['code']}~guest-one")
-    for token in (hosts_token, invited):
-        response = await get(node, token)
-        assert (response.status, response.body, response.headers["cache-control"]) == (200, CONTENT, "no-store")
-        assert response.headers["content-disposition"].startswith("attachment")
+    response = await get(node, hosts_token)
+    assert (response.status, response.body, response.headers["cache-control"]) == (200, CONTENT, "no-store")
+    assert response.headers["content-disposition"].startswith("attachment")
+    assert (await exchange(node.url, request(invited))).status == 200
 
     await host.call("revokeInvitation", id=invitation["id"])
     refused = {
@@ -116,7 +117,42 @@ async def test_only_the_current_moderators_of_a_room_get_its_recording(
     (peer,) = (participant["peer"] for participant in participants if participant["identity"] == "ben")
     for role, status in (("moderator", 200), ("participant", 403)):
         await host.call("setRole", peer=peer, role=role)
-        assert (await get(node, bens_token)).status == status
+        assert (await exchange(node.url, request(bens_token))).status == status
+
+
+async def test_promotion_or_invitation_gives_no_recordings_from_before_it(
+    node: RunningNode, stack: AsyncExitStack
+) -> None:
+    async def hosts_link() -> str:
+        return str((await node.ask(f"/v1/rooms/{ROOM}/invitations", "POST", {"role": "moderator"})).json["code"])
+
+    def record(id: str, epoch: int) -> None:
+        """Make a stored recording one that has begun just now."""
+        (mix,) = (mix for mix in node.node.recorders.mixes.current() if mix.id == id)
+        mix.epoch, mix.started = epoch, time.time()
+
+    async def ids_for(token: str) -> set[str]:
+        listed = {entry["id"] for entry in json.loads((await exchange(node.url, request(token))).body)["recordings"]}
+        assert (await get(node, token)).status == (200 if "monday" in listed else 404)
+        return listed
+
+    earlier_link = await hosts_link()
+    record("uploaded", 2)
+    later_link = await hosts_link()
+    host = await stack.enter_async_context(connected_client(node.url))
+    joined = await host.call("join", room=ROOM, token=(hosts_token := node.token("olga", ROOM, "owner")))
+    ben = await stack.enter_async_context(connected_client(node.url))
+    peer = (await ben.call("join", room=ROOM, token=(promoted := node.token("ben", ROOM))))["you"]["peer"]
+    await host.call("setRole", peer=peer, role="moderator")
+    codes = earlier_link, later_link, (await host.call("createInvitation", role="moderator"))["code"]
+    regular_host, new_host, invited = [await join(stack, node, f"{code}~guest-one") for code in codes]
+    assert await ids_for(hosts_token) == {"monday", "uploaded", "elsewhere"}
+    assert [await ids_for(token) for token in (regular_host, new_host, invited, promoted)] == [
+        {"uploaded"},
+        *[set()] * 3,
+    ]
+    record("monday", joined["room"]["epoch"])
+    assert [await ids_for(token) for token in (new_host, invited, promoted)] == [{"monday"}] * 3
 
 
 async def test_no_name_leads_out_of_a_recordings_media_and_absent_files_are_explained(
