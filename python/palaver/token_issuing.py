@@ -178,7 +178,12 @@ _SHAPE: Final[dict[str, Any]] = {
     "call": ("node", "p2p"),
     "attributes": {"*": _TEXT},
     "kindDetails": [_TEXT],
-    "video": dict.fromkeys((*_GRANTS.values(), "room", "ingressAdmin", "destinationRoom")),
+    "video": {
+        **dict.fromkeys((*_GRANTS.values(), "ingressAdmin"), _FLAG),
+        "canPublishSources": [get_args(SourceName)],
+        "room": None,
+        "destinationRoom": _TEXT,
+    },
     "roomConfig": {
         "maxParticipants": _COUNT,
         "departureTimeout": _COUNT,

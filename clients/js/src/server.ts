@@ -422,7 +422,12 @@ const SHAPE = {
   call: new Set(["node", "p2p"]),
   attributes: { "*": TEXT },
   kindDetails: [TEXT],
-  video: unchecked([...GRANTS.values(), "room", "ingressAdmin", "destinationRoom"]),
+  video: {
+    ...Object.fromEntries([...GRANTS.values(), "ingressAdmin"].map((name) => [name, FLAG])),
+    canPublishSources: [new Set(["camera", "microphone", "screen", "screenAudio", "data", "screen_share", "screen_share_audio"])],
+    room: null,
+    destinationRoom: TEXT,
+  },
   roomConfig: {
     maxParticipants: COUNT,
     departureTimeout: COUNT,

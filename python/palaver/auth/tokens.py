@@ -204,6 +204,17 @@ class VideoGrants(Struct, rename="camel"):
     agent: bool | NotSet = None
 
 
+class _ReceivedGrants(VideoGrants, gc=False):
+    """Claim `video` with the wrong names under which issuers write limits. These fields are read only to refuse the token."""
+
+    wrong_can_publish: object = msgspec.field(default=None, name="can_publish")
+    wrong_can_subscribe: object = msgspec.field(default=None, name="can_subscribe")
+    wrong_can_publish_sources: object = msgspec.field(default=None, name="can_publish_sources")
+    wrong_can_publish_data: object = msgspec.field(default=None, name="can_publish_data")
+    wrong_can_update_own_metadata: object = msgspec.field(default=None, name="can_update_own_metadata")
+    role: object = None
+
+
 _NUMBER: Final = "it must be a number: seconds since 1970"
 _CLAIM_ERRORS: Final = {
     "$.exp": _NUMBER,
@@ -237,7 +248,7 @@ class BaseJwtPayload(Struct, kw_only=True):
     sub: str | None = None
     exp: Seconds
     nbf: Seconds | NotSet = None
-    video: VideoGrants | EmptyList | NotSet = None
+    video: _ReceivedGrants | EmptyList | NotSet = None
     iat: Raw = _NULL
     orig_iat: Raw = _NULL
     orig_exp: Raw = _NULL
@@ -302,7 +313,17 @@ def read_payload(
         else:
             rule = _CLAIM_ERRORS.get(path.partition("[")[0], rule)
         raise _invalid_claims(rule, path) from None
-    video = payload.video if isinstance(payload.video, VideoGrants) else VideoGrants()
+    video = payload.video if isinstance(payload.video, _ReceivedGrants) else _ReceivedGrants()
+    if not (
+        video.wrong_can_publish
+        is video.wrong_can_subscribe
+        is video.wrong_can_publish_sources
+        is video.wrong_can_publish_data
+        is video.wrong_can_update_own_metadata
+        is video.role
+        is None
+    ):
+        _check_misspelled_limits(payload, video)
     if video.agent and (not video.room or video.room.startswith(REGISTRY)):
         wide_names = False  # an agent worker's names must fit WorkerClaim, or bans would miss its agents
     if payload.sub and (violation := name_violation(payload.sub, is_wide=wide_names)):
@@ -310,6 +331,17 @@ def read_payload(
     if video.room and (violation := name_violation(video.room, is_wide=wide_names)):
         raise _invalid_claims(violation, "$.video.room")
     return payload
+
+
+def _check_misspelled_limits(payload: BaseJwtPayload, video: _ReceivedGrants) -> None:
+    """Raise ProtocolError token_invalid for a limit that a token has only under a name that has no effect."""
+    for grant in msgspec.structs.fields(VideoGrants):
+        if getattr(video, f"wrong_{grant.name}", None) not in (None, True, []) and getattr(video, grant.name) is None:
+            raise _invalid_claims(f"this grant is spelled {grant.encode_name}", f"$.video.{grant.name}")
+    may_be_limit = video.can_publish is None or (video.can_publish and video.role == "observer")
+    if video.role and may_be_limit and payload.role in _UNSET_ROLES:
+        rule = "the claim role belongs beside video; if this one has another purpose, set video.canPublish"
+        raise _invalid_claims(rule, "$.video.role")
 
 
 def _invalid_claims(rule: str, path: str) -> ProtocolError:
@@ -327,7 +359,7 @@ def claims_of(
 
     `max_lifetime` is the maximum lifetime of a token, in seconds. `can_update_own_metadata` is the default of that grant.
     """
-    video = payload.video if isinstance(payload.video, VideoGrants) else VideoGrants()
+    video = payload.video if isinstance(payload.video, _ReceivedGrants) else VideoGrants()
     can_publish = video.can_publish is not False
     name = "" if payload.name is _NULL else _name(payload.name)
     attributes = {} if payload.attributes is _NULL else _attributes(payload.attributes)

@@ -62,6 +62,26 @@ def test_node_refuses_an_empty_room_an_unknown_role_and_an_empty_list_of_sources
 
 
 @pytest.mark.parametrize(
+    ("name", "value", "advice"),
+    [
+        ("can_publish", False, "canPublish"),
+        ("can_subscribe", False, "canSubscribe"),
+        ("can_publish_data", False, "canPublishData"),
+        ("can_publish_sources", ["microphone"], "canPublishSources"),
+        ("can_update_own_metadata", False, "canUpdateOwnMetadata"),
+        ("role", "observer", "beside video"),
+    ],
+)
+def test_node_refuses_a_misspelled_limit_unless_the_token_also_has_the_right_name(
+    stage: Stage, name: str, value: object, advice: str
+) -> None:
+    with pytest.raises(Refusal, match=rf"token_invalid.*{advice}.*`\$\.video\.{name}`"):
+        stage.connect().join(token=sign(stage, JOIN | {name: value}))
+    grants, claims = ({}, {name: value}) if name == "role" else ({advice: value}, {})
+    stage.connect().join(token=sign(stage, JOIN | {name: value} | grants, **claims))
+
+
+@pytest.mark.parametrize(
     ("video", "claims", "can_publish"),
     [
         (RUST_DEFAULTS | JOIN, {}, True),
