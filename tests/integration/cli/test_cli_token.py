@@ -133,7 +133,7 @@ def test_token_command_writes_its_grant_flags_into_the_token_claims(tmp_path: Pa
         (["--grant", "canPublishSources="], "canPublishSources is empty"),
         pytest.param(["--role=owner", "--grant=roomAdmin=false"], "includes roomAdmin", marks=pytest.mark.soak),
         (["--grant", "canPublsh=true"], "did you mean canPublish?"),
-        (["--grant", "canPublishSources=cam"], "the node would refuse this token"),
+        (["--grant", "canPublishSources=cam"], "canPublishSources must be one of camera,"),
         pytest.param(["--ttl", "soon"], "is not a duration", marks=pytest.mark.soak),
         pytest.param(["--role", "king"], "--role", marks=pytest.mark.soak),
         pytest.param(["--grant", "diag=1"], "must be true or false", marks=pytest.mark.soak),
