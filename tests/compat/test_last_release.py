@@ -136,11 +136,19 @@ def test_production_guide_of_the_last_release_leads_to_a_working_cluster(pytestc
 
 
 @pytest.mark.parametrize("pairing", ["package", "clients"])
-def test_each_exception_names_a_test_that_still_fails(pairing: Pairing) -> None:
+def test_each_exception_names_a_test(pairing: Pairing) -> None:
+    result = run_last_release(
+        pairing, [entry.test for entry in EXCEPTIONS if pairing in entry.pairings], "--collect-only"
+    )
+    assert result.unmatched == [], f"delete these entries of {EXCEPTIONS_FILE.name}, which name no black-box test"
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("pairing", ["package", "clients"], ids="{}-exceptions".format)
+def test_each_exception_still_fails(pairing: Pairing) -> None:
     entries = [entry for entry in EXCEPTIONS if pairing in entry.pairings]
     result = run_last_release(pairing, [entry.test for entry in entries])
     print(result.output)
-    assert result.unmatched == [], f"delete these entries of {EXCEPTIONS_FILE.name}, which name no black-box test"
     obsolete = set(result.tests("passed")) - {entry.test for entry in entries if entry.faulty}
     assert not obsolete, f"delete these entries of {EXCEPTIONS_FILE.name}, which no longer fail"
     if result.tests("skipped"):
