@@ -442,8 +442,16 @@ class RuleStore:
             self._write(room)
 
     def _on_rules_changed(self, room: Room, values: Values) -> None:
-        if any(KINDS[kind].is_saved for kind, _, _ in values) and not room.id.startswith(REGISTRY):
+        """Record a lock at once, and other decisions in the next tick, so that those of one request are stored together."""
+        if room.id.startswith(REGISTRY):
+            return
+        if LOCK in values:
             self._write_soon(room)
+        elif any(KINDS[kind].is_saved for kind, _, _ in values):
+            schedule = self._schedule_of(room)
+            due = max(schedule.written_at + WRITE_SECONDS, self.sessions.now())
+            if schedule.timer is None or due < schedule.timer.when:
+                self._set_timer(room, due)
 
     # --- departures ---
 

@@ -243,6 +243,17 @@ def test_room_that_an_api_has_opened_keeps_its_limit_through_a_crash(stage):
     assert stage.enter("alice").call("roomInfo")["room"]["maxPeers"] == 2
 
 
+def test_crash_keeps_all_fields_of_a_change_of_the_state_or_none(stage):
+    for seconds, expected in (0.0, {}), (0.05, {"from": "0", "to": "5"}):
+        stage.enter("alice")
+        write_state(stage.plane.sessions.rooms["room"], StateBlock("", data={"from": "0", "to": "5"}))
+        if seconds:
+            stage.advance(seconds)
+        stage.plane = make_plane(stage)
+        stage.enter("alice")
+        assert read_state(stage.plane.sessions.rooms["room"]) == expected
+
+
 def test_rooms_without_rules_write_nothing_and_a_busy_room_twice_a_second(stage):
     writes, sessions = count_writes(stage), stage.plane.sessions
     stage.plane.prepared.open("livekit", sessions.with_departure(None), 60)
