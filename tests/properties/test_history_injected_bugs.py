@@ -53,9 +53,10 @@ class Bug(NamedTuple):
     fault: str
     machines: int = 3
     partition: Partition = "serve"
+    repetitions: int = 1
 
     def violations_of(self, seed: int) -> set[str]:
-        histories = simulate(Scenario(seed, self.machines, self.partition, (self.fault,)))
+        histories = simulate(Scenario(seed, self.machines, self.partition, (self.fault,) * self.repetitions))
         return {violation.kind for violation in judge(*histories).violations}
 
 
@@ -104,6 +105,7 @@ BUGS = {
         violation="intruder",
         fault="intrude",
         machines=2,
+        repetitions=2,  # a third of the intruders are banned, and the ban's record removes them, too
     ),
     "senders repeat no messages": Bug(
         target="palaver.client.message_order.SentMessages.add",

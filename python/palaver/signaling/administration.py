@@ -530,6 +530,7 @@ class ModerationService:
     def end_revoked_roles(self, room: Room) -> None:
         """Demote the guests who have their role from an invitation that no longer gives it, and not from a later `setRole`."""
         kept = RANK[ROLE_AFTER_REVOCATION]
+        room.dispatcher.work += len(room.participants)
         for guest in [participant for participant in room.participants.values() if participant.rank > kept]:
             id = invitation_of(guest.identity)
             revocation = self.invitations.find_revocation(id) if id else None
