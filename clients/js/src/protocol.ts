@@ -1550,6 +1550,15 @@ export interface SdpOfferResult {
   canMove?: boolean | undefined;
 }
 
+export interface SdpReject {
+  transport: string;
+  to: string;
+  /** Generation of the offer or answer. */
+  generation: number;
+  /** Cause, such as your WebRTC library's error. */
+  message: string;
+}
+
 export interface SendMessage {
   topic: string;
   /** Text or any other JSON value, up to 16 KiB. */
@@ -1656,6 +1665,14 @@ export interface TransportOffer {
   generation: number;
   glare?: boolean | undefined;
   muted?: ("camera" | "data" | "microphone" | "screen" | "screenAudio")[] | undefined;
+}
+
+/** Event for a peer whose offer or answer the remote peer cannot use. */
+export interface TransportRejected {
+  from: string;
+  transport: string;
+  generation: number;
+  message: string;
 }
 
 /** Event for a peer whose remote peer is about to restart ICE. */
@@ -2041,6 +2058,8 @@ export interface Verbs {
   requestOffer: { params: RequestOffer; result: RequestOfferResult };
   /** Answer the SDP offer of a peer, or of the media node. */
   sdpAnswer: { params: SdpAnswer; result: Empty };
+  /** Tell a peer that you cannot use its SDP offer or answer, and why. */
+  sdpReject: { params: SdpReject; result: Empty };
   /** Send ICE candidates. */
   iceCandidate: { params: IceCandidate; result: Empty };
   /** Get ICE servers and the next offer generation for an ICE restart. */
@@ -2131,6 +2150,7 @@ export interface Events {
   producerLayers: ProducerLayers & EventHead;
   producerWanted: ProducerWanted & EventHead;
   consumerLayers: ConsumerLayers & EventHead;
+  transportRejected: TransportRejected & EventHead;
   transportRestart: TransportRestart & EventHead;
   activeSpeakers: ActiveSpeakers & EventHead;
   peerQuality: PeerQuality & EventHead;

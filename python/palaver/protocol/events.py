@@ -259,6 +259,15 @@ class ConsumerLayers(Event):
     """Whether the reason "line" stands for an overloaded media node instead of the subscriber's connection."""
 
 
+class TransportRejected(Event):
+    """Event for a peer whose offer or answer the remote peer cannot use."""
+
+    from_: str
+    transport: str
+    generation: int
+    message: str
+
+
 class TransportRestart(Event):
     """Event for a peer whose remote peer is about to restart ICE."""
 

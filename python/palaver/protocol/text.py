@@ -117,6 +117,11 @@ _TYPES_WITHOUT_TEXT: Final = (
 _TEXT_FIELD_GETTERS: Final[dict[type[Struct], Callable[[Struct], tuple[Any, ...]]]] = {}
 
 
+def as_single_line(text: str) -> str:
+    """Return the text with a space in place of each control character."""
+    return _CONTROL.sub(" ", text)
+
+
 def broken_rule(text: str) -> str | None:
     """Return an error message if a string contains control characters or is not in Unicode NFC; otherwise None."""
     if text.isascii() and text.isprintable():

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import struct
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final, Literal
@@ -11,7 +12,7 @@ from msgspec import Struct
 
 from palaver.native import OfferAnswer, media_of_sdp, narrow_sdp
 from palaver.protocol.errors import ExceededLimit, ProtocolError, stale_generation
-from palaver.protocol.events import MediaMuted, MediaUnmuted, TransportAnswer, TransportOffer
+from palaver.protocol.events import MediaMuted, MediaUnmuted, TransportAnswer, TransportOffer, TransportRejected
 from palaver.protocol.types import Candidate, Source
 from palaver.rooms.participant import Participant
 from palaver.rooms.rights import UNRESTRICTED, MediaRights
@@ -53,6 +54,11 @@ answered, "returned" until the second peer has answered, otherwise empty."""
 MAX_STORED_SDP_BYTES: Final = 32 * 1024
 """Maximum size of an SDP that is stored for renegotiation, in bytes. A browser's SDP for camera and screen has about 15 KiB."""
 
+_PROGRESS: Final = struct.Struct("<5x?I10x?I5x")
+"""Optional sides of the open offer and of the latest answer in `OfferAnswer.progress` (rust/signaling/src/offer_answer.rs).
+Replicas of all releases share this layout."""
+_OFFERER_BYTES: Final = slice(5, 10)
+
 
 class FilteredSdp(Struct, frozen=True):
     """Original of an SDP from which forbidden media was removed before forwarding."""
@@ -89,6 +95,18 @@ class PeerConnection(OfferAnswer):
     last_made: int | None = None
     """Generation of the last offer that a peer made itself, whose ICE candidates stay valid while an offer that the node
     generated is current. None if the current offer is a peer's own."""
+
+    @property
+    def offerer(self) -> str | None:
+        """Id of the peer whose offer is open."""
+        is_open, side, _, _ = _PROGRESS.unpack(self.progress)
+        return self.key[1:][side] if is_open else None
+
+    @property
+    def answerer(self) -> str | None:
+        """Id of the peer that has answered the latest offer."""
+        _, _, is_answered, side = _PROGRESS.unpack(self.progress)
+        return self.key[1:][side] if is_answered else None
 
     def offer(self, sender: str, receiver: str, generation: int) -> Literal["new", "glare", "repeat"]:
         """Register an offer, and return whether it is "new", a "repeat", or wins a "glare" against an offer of the receiver.
@@ -129,6 +147,20 @@ class PeerConnection(OfferAnswer):
             raise stale_generation(self.generation)
         self.mark_changed()
         return outcome == "new"
+
+    def reject(self, author: str, generation: int) -> None:
+        """Register that the other peer cannot use the latest offer or answer of `author`. An open offer is closed.
+
+        Raises ProtocolError wrong_state (no such description) or stale_generation. The state is then unchanged.
+        """
+        if generation < self.generation:
+            raise stale_generation(self.generation)
+        if generation > self.generation or (self.offerer or self.answerer or author) != author:
+            raise ProtocolError("wrong_state", f"that peer has no offer or answer of generation {generation} to reject")
+        progress = bytearray(self.progress)
+        progress[_OFFERER_BYTES] = bytes(5)
+        self.progress = bytes(progress)
+        self.mark_changed()
 
     def admit_candidates(
         self, sender: str, generation: int, candidates: list[Candidate | str], end: bool, now: float, timers: TimerQueue
@@ -269,6 +301,14 @@ class PeerNegotiation:
             muted = self._room.mutes.muted_sources(sender.identity)
             answer = TransportAnswer(sender.peer, connection.key[0], sdp, connection.generation, [*muted])
             receiver.session.send_event(answer)
+        connection.reopening = ""
+        self._apply_rights_to(connection)
+
+    def send_rejection(
+        self, connection: PeerConnection, sender: Participant, receiver: Participant, cause: str
+    ) -> None:
+        """Tell a peer why its description is unusable. `PeerConnection.reject` must have accepted the rejection."""
+        receiver.session.send_event(TransportRejected(sender.peer, connection.key[0], connection.generation, cause))
         connection.reopening = ""
         self._apply_rights_to(connection)
 

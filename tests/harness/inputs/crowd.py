@@ -182,6 +182,7 @@ class CrowdedRoom(Stage):
             "sdpOffer": {"direction": "p2p", "sdp": SDP, "generation": 2, **link},
             "requestOffer": {"transport": "r"},
             "sdpAnswer": {"sdp": SDP, "generation": 0, **link},
+            "sdpReject": {"generation": 0, "message": "no codec", **link},
             "iceCandidate": {"generation": 0, "candidates": ["candidate:1"] * min(32, self.size), **link},
             "iceRestart": link,
             "connectTransport": {

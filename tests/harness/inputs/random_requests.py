@@ -110,6 +110,7 @@ class RandomRequests:
             "sdpOffer": lambda who: link(sdp=SDP, **pick([{"direction": "p2p", "to": peer()}, {"direction": "send"}])),
             "requestOffer": lambda who: {"transport": pick("tu"), **some(restart=pick(["ice", "connection"]))},
             "sdpAnswer": lambda who: link(sdp=SDP, **some(to=peer())),
+            "sdpReject": lambda who: link(to=peer(), message="no codec"),
             "iceCandidate": lambda who: link(candidates=["candidate:1"], **some(to=peer())),
             "iceRestart": lambda who: {"transport": pick("tu"), **some(to=peer())},
             "connectTransport": lambda who: {"transport": "t", "dtls": {"role": "auto", "fingerprints": [FINGERPRINT]}},

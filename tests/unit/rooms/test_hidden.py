@@ -52,6 +52,7 @@ def test_hidden_participant_cannot_send_or_receive_p2p_signaling(stage: Stage) -
         ("sdpOffer", {"direction": "p2p", "sdp": SDP}),
         ("sdpAnswer", {"sdp": SDP}),
         ("iceCandidate", {"candidates": ["c"]}),
+        ("sdpReject", {"message": "no codec"}),
         ("iceRestart", {}),
     ):
         with pytest.raises(Refusal, match="forbidden"):

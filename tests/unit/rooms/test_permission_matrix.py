@@ -121,6 +121,7 @@ REQUESTS: Final[dict[str, Callable[[Scene], dict[str, Any]]]] = {
     "iceRestart to the media node": plainly(transport="t"),
     "sdpOffer to a peer": to_tim(direction="p2p", sdp=SDP),
     "sdpAnswer to a peer": to_tim(generation=1, sdp=SDP),
+    "sdpReject to a peer": to_tim(generation=1, message="no codec"),
     "iceCandidate to a peer": to_tim(candidates=["candidate:1"]),
     "iceRestart to a peer": to_tim(),
     "createProducer of sound or pictures": plainly(**TRACK),

@@ -28,7 +28,7 @@ def told(client: Client) -> int:
     return sum(map(len, client.raw))
 
 
-@pytest.mark.parametrize("method", ["sdpOffer", "sdpAnswer", "iceCandidate", "iceRestart"])
+@pytest.mark.parametrize("method", ["sdpOffer", "sdpAnswer", "sdpReject", "iceCandidate", "iceRestart"])
 def test_relay_to_a_slow_reader_is_rate_limited_until_it_catches_up(method: str) -> None:
     stage = Stage()
     sender, victim = stage.enter("mallory"), stage.enter("victim")
@@ -37,6 +37,7 @@ def test_relay_to_a_slow_reader_is_rate_limited_until_it_catches_up(method: str)
         "sdpOffer": {"direction": "p2p", "sdp": SDP, "generation": 2},
         "sdpAnswer": {"sdp": SDP, "generation": 1},
         "iceCandidate": {"generation": 1, "candidates": ["candidate:1"]},
+        "sdpReject": {"generation": 1, "message": "no codec"},
         "iceRestart": {},
     }[method]
     victim.is_slow, before = True, told(victim)

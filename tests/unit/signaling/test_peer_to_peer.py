@@ -294,3 +294,44 @@ def test_connect_transport_with_a_changed_dtls_fingerprint_is_refused_as_a_confl
     dtls["fingerprints"] = [{"algorithm": "sha-256", "value": "AA:CC"}]
     with pytest.raises(Refusal, match="conflict"):
         alice.call("connectTransport", transport="t", dtls=dtls)
+
+
+def reject(sender: Client, receiver: Client, generation: int = 1, message: str = "no codec") -> Any:
+    return sender.call("sdpReject", transport="p2p", to=receiver.peer, generation=generation, message=message)
+
+
+def test_rejection_closes_the_offer_and_tells_the_offerer_why(one: Client, two: Client) -> None:
+    offer(two, one)
+    assert reject(one, two, message="bad line:\nm=") == {}
+    assert two.take() == [
+        {"event": "transportRejected", "from": one.peer, "transport": "p2p", "generation": 1, "message": "bad line: m="}
+    ]
+    assert reject(one, two) == {}, "a request may be repeated after a reconnection"
+    with pytest.raises(Refusal, match="wrong_state"):
+        answer(one, two)
+    assert offer(one, two, 2) == {"delivered": True}, "the smaller id would yield to an open offer"
+    assert [event["generation"] for event in two.take("transportOffer")] == [2]
+
+
+def test_rejection_of_an_answer_reaches_the_answerer(one: Client, two: Client) -> None:
+    offer(one, two)
+    answer(two, one)
+    reject(one, two)
+    assert [event["message"] for event in two.take("transportRejected")] == ["no codec"]
+
+
+def test_only_the_latest_description_of_the_other_peer_can_be_rejected(one: Client, two: Client) -> None:
+    with pytest.raises(Refusal, match="wrong_state"):
+        reject(two, one)
+    offer(one, two, 2)
+    for sender, receiver, generation, code in [
+        (one, two, 2, "wrong_state"),
+        (two, one, 3, "wrong_state"),
+        (two, one, 1, "stale_generation"),
+    ]:
+        with pytest.raises(Refusal, match=code):
+            reject(sender, receiver, generation)
+    with pytest.raises(Refusal, match="invalid_params"):
+        reject(two, one, 2, "x" * 501)
+    assert answer(two, one, 2) == {}
+    assert one.take("transportRejected") == two.take("transportRejected") == []

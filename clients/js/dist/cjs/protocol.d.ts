@@ -1392,6 +1392,14 @@ export interface SdpOfferResult {
     /** Whether another machine could take over from a silent media node. */
     canMove?: boolean | undefined;
 }
+export interface SdpReject {
+    transport: string;
+    to: string;
+    /** Generation of the offer or answer. */
+    generation: number;
+    /** Cause, such as your WebRTC library's error. */
+    message: string;
+}
 export interface SendMessage {
     topic: string;
     /** Text or any other JSON value, up to 16 KiB. */
@@ -1485,6 +1493,13 @@ export interface TransportOffer {
     generation: number;
     glare?: boolean | undefined;
     muted?: ("camera" | "data" | "microphone" | "screen" | "screenAudio")[] | undefined;
+}
+/** Event for a peer whose offer or answer the remote peer cannot use. */
+export interface TransportRejected {
+    from: string;
+    transport: string;
+    generation: number;
+    message: string;
 }
 /** Event for a peer whose remote peer is about to restart ICE. */
 export interface TransportRestart {
@@ -1907,6 +1922,11 @@ export interface Verbs {
         params: SdpAnswer;
         result: Empty;
     };
+    /** Tell a peer that you cannot use its SDP offer or answer, and why. */
+    sdpReject: {
+        params: SdpReject;
+        result: Empty;
+    };
     /** Send ICE candidates. */
     iceCandidate: {
         params: IceCandidate;
@@ -2089,6 +2109,7 @@ export interface Events {
     producerLayers: ProducerLayers & EventHead;
     producerWanted: ProducerWanted & EventHead;
     consumerLayers: ConsumerLayers & EventHead;
+    transportRejected: TransportRejected & EventHead;
     transportRestart: TransportRestart & EventHead;
     activeSpeakers: ActiveSpeakers & EventHead;
     peerQuality: PeerQuality & EventHead;

@@ -124,6 +124,10 @@ METHODS: dict[str, Method] = {
         "TransportHandler", transport.SdpAnswer, session.Empty,
         "Answer the SDP offer of a peer, or of the media node.",
     ),
+    "sdpReject": Method(
+        "TransportHandler", transport.SdpReject, session.Empty,
+        "Tell a peer that you cannot use its SDP offer or answer, and why.",
+    ),
     "iceCandidate": Method(
         "TransportHandler", transport.IceCandidate, session.Empty,
         "Send ICE candidates.", "candidate",

@@ -11,7 +11,9 @@ from typing import TYPE_CHECKING, Annotated, Final, Literal
 
 from msgspec import Meta, Struct
 
+from palaver.protocol.text import as_single_line
 from palaver.protocol.types import (
+    FREE_TEXT,
     Candidate,
     DtlsParameters,
     Generation,
@@ -117,6 +119,18 @@ class SdpAnswer(Params):
     sdp: Sdp
     generation: Generation
     to: Name | None = None
+
+
+class SdpReject(Params):
+    transport: Name
+    to: Name
+    generation: Annotated[Generation, Meta(description="Generation of the offer or answer.")]
+    message: Annotated[
+        str, Meta(max_length=500, description="Cause, such as your WebRTC library's error.", extra=FREE_TEXT)
+    ]
+
+    def __post_init__(self) -> None:
+        self.message = as_single_line(self.message)  # the errors of SDP parsers quote lines with their ends
 
 
 if TYPE_CHECKING:

@@ -23,6 +23,7 @@ from palaver.protocol.methods.transport import (
     SdpAnswer,
     SdpOffer,
     SdpOfferResult,
+    SdpReject,
 )
 from palaver.protocol.types import Candidate, DtlsFingerprint
 from palaver.rooms.participant import Participant
@@ -74,6 +75,7 @@ class TransportHandler:
             "sdpOffer": self.sdp_offer,
             "requestOffer": self.request_offer,
             "sdpAnswer": self.sdp_answer,
+            "sdpReject": self.sdp_reject,
             "iceCandidate": self.ice_candidate,
             "iceRestart": self.ice_restart,
             "connectTransport": self.connect_transport,
@@ -258,6 +260,16 @@ class TransportHandler:
         await self.negotiation.ask(media.accept_answer(handle, params.sdp))
         if transport.generation == params.generation:
             transport.awaits_answer = False
+        return EMPTY
+
+    def sdp_reject(self, message: Message, params: SdpReject) -> Empty:
+        room, participant = message.room_and_participant
+        other = self._target_peer(room, participant, params.to)
+        connection = room.negotiation.connections.find(params.transport, participant.peer, other.peer)
+        if connection is None:
+            raise ProtocolError("wrong_state", "there is no offer or answer from that peer to reject")
+        connection.reject(other.peer, params.generation)
+        room.negotiation.send_rejection(connection, participant, other, params.message)
         return EMPTY
 
     # --- ICE candidates ---
