@@ -4,6 +4,12 @@
  * `palaver schema` also has the limits of sizes and the patterns of texts.
  */
 
+export interface AbsentPeer {
+  peer: string;
+  identity: string;
+  joinedAt: number;
+}
+
 /** Event with the ids of the peers that currently speak, loudest first. Repeated when their audio levels change. */
 export interface ActiveSpeakers {
   peers: string[];
@@ -678,6 +684,16 @@ export interface JoinSdpAnswer {
   transport: string;
   sdp: string;
   generation: number;
+}
+
+export interface KeepPeers {
+  /** Suspended or lost peers to whom your connection works. */
+  peers: AbsentPeer[];
+}
+
+export interface KeepPeersResult {
+  /** Peers who may stay in the call, each with the sources that a moderator has muted. */
+  kept: Record<string, ("camera" | "data" | "microphone" | "screen" | "screenAudio")[]>;
 }
 
 export interface KickUser {
@@ -2026,6 +2042,8 @@ export interface Verbs {
   disconnect: { params: Disconnect; result: DisconnectResult | Empty };
   /** Keep the session alive, compare clocks, and acknowledge events. The node drops events that everybody has acknowledged. */
   heartbeat: { params: Heartbeat; result: HeartbeatResult };
+  /** Keep peers in the call who have lost their node, but not their connection to you. */
+  keepPeers: { params: KeepPeers; result: KeepPeersResult };
   /** Get the state of your room, or of any room with the grant roomList. */
   roomInfo: { params: RoomInfo; result: RoomInfoResult | NotModifiedResult };
   /** Publish a track. */

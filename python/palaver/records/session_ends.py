@@ -34,6 +34,10 @@ class SessionEnd(Struct, frozen=True, omit_defaults=True):
     tickets: tuple[str, ...] = ()
     epoch: int = 0
     """Epoch of a closed room."""
+    joined_before: int = 0
+    """For the kick of a peer without a session, whose tickets are unknown: its time, in milliseconds since the Unix epoch."""
+    rank: int = 0
+    """Rank of the author of such a kick, which keeps only lower ranks from returning."""
 
 
 @dataclass(eq=False, repr=False)
@@ -50,6 +54,11 @@ class SessionEnds:
             tickets = session.ticket, session.previous_ticket
             self._write(id, [SessionEnd(int(code), text, move, tickets), *self._read(id)][:MAX_ENDS])
 
+    def record_seatless(self, room: str, identity: str, code: int, text: str, rank: int) -> None:
+        """Record the kick of a peer who has lost the session, but is still connected to other peers."""
+        id, end = f"{room}\n{identity}", SessionEnd(int(code), text, joined_before=int(self.wall() * 1000), rank=rank)
+        self._write(id, [end, *self._read(id)][:MAX_ENDS])
+
     def record_closed(self, room: Room, text: str) -> None:
         self._write(room.id, [SessionEnd(CloseCode.ROOM_CLOSED, text, epoch=room.log.epoch)])
 
@@ -63,6 +72,17 @@ class SessionEnds:
         if not ends and epoch is not None:
             ends = [end for end in self._decode(get(room)) if epoch <= end.epoch]
         return ends[0] if ends else None
+
+    def find_seatless(self, room: str, identity: str, joined_at: int, rank: int) -> SessionEnd | None:
+        """Return the kick that has hit a client of this rank after it had lost its session of `joined_at`, or None."""
+        ends = self._read(f"{room}\n{identity}")
+        return next((end for end in ends if joined_at < end.joined_before and rank < end.rank), None)
+
+    def has_ended_since(self, room: str, identity: str, since: float) -> bool:
+        """Return whether an identity was kicked or moved after `since`, in seconds since the Unix epoch."""
+        entry = self.store.get(SESSION_ENDS_KIND, f"{room}\n{identity}")
+        is_removal = any(end.code != CloseCode.REPLACED for end in self._decode(entry)[:1])
+        return entry is not None and is_removal and entry.end > since
 
     def _read(self, id: str) -> list[SessionEnd]:
         return self._decode(self.store.get(SESSION_ENDS_KIND, id))

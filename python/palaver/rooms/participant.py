@@ -238,6 +238,8 @@ class Participant(Struct, eq=False):
     peer_connections_opened: int = 0
     """Number of peer-to-peer connections that this participant initiated. Only these count against the participant's limit, so
     that other peers cannot exhaust the limit."""
+    seatless_peers: Mapping[str, str] | None = None
+    """Identities by peer id of those who have no session, but are connected to the participant by its last `keepPeers`."""
     is_unlisted: bool = False
     """Whether the participant is in the room's audience. Only `Room` may change the value after the join."""
     is_listed_for_chat: bool = False

@@ -38,6 +38,7 @@ from palaver.protocol.types import Role, Source
 from palaver.protocol.webhooks import EventName, WebhookActor, WebhookBanOrRevocation, WebhookInvitation
 from palaver.records.bans import OPERATOR_RANK, BanRecord, BanStore
 from palaver.records.invitations import ROLE_AFTER_REVOCATION, Invitations, invitation_of
+from palaver.records.session_ends import SessionEnds
 from palaver.records.write_queue import Change, Deferred, WriteQueue, durable
 from palaver.rooms import observer
 from palaver.rooms.observer import EXTERNAL_ACTOR, RemovalCause, RoomChangeEvent
@@ -132,6 +133,7 @@ class ModerationService:
     ban_store: BanStore
     wall: Callable[[], float]
     invitations: Invitations
+    ends: SessionEnds
     prepared: PreparedRooms = field(init=False)
     """Prepared rooms, which the caller must assign before the first use. PreparedRooms needs this service, too."""
     send_token: Callable[[SignalingSession], None] = field(init=False, default=lambda session: None)
@@ -318,6 +320,10 @@ class ModerationService:
         _check_may_change(room, actor)
         if (params.peer is None) == (params.identity is None):
             raise ProtocolError("invalid_params", "specify either a peer or an identity", path="$.peer")
+        if seatless := _find_seatless(room, params, actor):
+            params = replace(params, peer=None, identity=seatless)
+            if seatless not in room.peer_of and not (params.ban or params.revoke_before):
+                return self._kick_seatless(room, seatless, params, actor)
         target = room.participants.get(params.peer or room.peer_of.get(params.identity or "", ""))
         if target is None and (params.peer is not None or not (params.ban or params.revoke_before)):
             path = "$.identity" if params.peer is None else "$.peer"
@@ -360,6 +366,14 @@ class ModerationService:
             check_not_moved(room)
         has_converged = not records or not self.ban_store.has_others()
         return KickUserResult(target is not None or removed_elsewhere > 0, has_converged, ban_id)
+
+    def _kick_seatless(self, room: Room, identity: str, params: KickUser, actor: Principal) -> KickUserResult:
+        """Remove a peer who has no session. The connected peers learn of the kick by their next `keepPeers`."""
+        self.ends.record_seatless(room.id, identity, CloseCode.KICKED, params.reason or "kicked", actor.rank)
+        self._end_admission(room, identity, actor)
+        if params.delete_messages:
+            self._delete_messages(room, DeleteMessages(identity), actor)
+        return KickUserResult(True, True)
 
     @durable
     def ban(
@@ -668,6 +682,20 @@ def _check_may_change(room: Room, actor: Principal) -> None:
 def _check_version(room: Room, expected: int | None) -> None:
     if expected is not None and expected != room.version:
         raise ProtocolError("conflict", "the room has changed meanwhile", version=room.version)
+
+
+def _find_seatless(room: Room, params: KickUser, actor: Principal) -> str | None:
+    """Return the identity of a kick's target if `keepPeers` has reported the target as a peer without a session.
+
+    A peer id counts only by the actor's own report, or another participant could divert the kick.
+    """
+    if params.peer is not None:
+        reporter = room.participants.get(actor.peer)
+        return reporter and (reporter.seatless_peers or {}).get(params.peer)
+    if params.identity in room.peer_of:
+        return None
+    reports = (participant.seatless_peers or {} for participant in room.dispatcher.outside_audience())
+    return params.identity if any(params.identity in report.values() for report in reports) else None
 
 
 def _guests_by_invitation(room: Room) -> dict[str, list[Participant]]:

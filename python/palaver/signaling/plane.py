@@ -25,6 +25,7 @@ from palaver.settings.groups import SILENT_PINGS
 from palaver.signaling.administration import ModerationService
 from palaver.signaling.admission import AdmissionController, OverloadCause, RefusedJoins
 from palaver.signaling.feature import SignalingFeature
+from palaver.signaling.handlers.absent_peer import AbsentPeerHandler
 from palaver.signaling.handlers.auth import AuthHandler
 from palaver.signaling.handlers.consumer import ConsumerHandler
 from palaver.signaling.handlers.conversation import ConversationHandler
@@ -162,7 +163,7 @@ class SignalingPlane:
             excluded_at=lambda identity, room, acted_at: self.rulings.excluded_at(identity, room, acted_at, wall()),
             keeps_seat=lambda identity, room: self.rule_store.keeps_seat(identity, room),
         )
-        self.administration = ModerationService(self.sessions, self.rulings, wall, self.invitations)
+        self.administration = ModerationService(self.sessions, self.rulings, wall, self.invitations, self.ends)
         self.rule_store: RuleStore = RuleStore(self.register, self.sessions, forwarding, wall)
         self.prepared: PreparedRooms = PreparedRooms(
             self.register, self.sessions, self.streams, self.administration, self.rule_store, wall
@@ -237,6 +238,7 @@ class SignalingPlane:
         handlers = (
             auth,
             joins,
+            AbsentPeerHandler(self.sessions, self.rulings, self.ends, wall),
             ProducerHandler(publishing),
             ConsumerHandler(self.sessions, self.streams, publishing, live),
             TransportHandler(self.streams, publishing, negotiation, live),

@@ -206,6 +206,9 @@ class CrowdedRoom(Stage):
             "reportAgent": {"offers": [{"job": name, "number": 1, "state": "starting"} for name in self.names[:100]]},
             "lockRoom": {"admit": self.names},
             "unlockRoom": {},
+            "keepPeers": {
+                "peers": [{"peer": f"p{n}", "identity": f"lost{n}", "joinedAt": 1} for n in range(min(100, self.size))]
+            },
             "kickUser": {"identity": "guest0", "ban": {"scope": "all"}},
             "setRole": {"peer": first, "role": "observer"},
             "startRecording": {},

@@ -139,6 +139,7 @@ class RandomRequests:
             "reportAgent": lambda who: some(jobs=1, free=1),
             "lockRoom": lambda who: some(mode="knock", admit=[pick([*ROLES])]),
             "unlockRoom": lambda who: {},
+            "keepPeers": lambda who: {"peers": [{"peer": peer(), "identity": pick([*ROLES]), "joinedAt": 1}]},
             "kickUser": lambda who: pick([{"peer": peer()}, {"identity": pick([*ROLES])}]) | some(ban={"ttlS": 1}),
             "setRole": lambda who: {"peer": peer(), "role": pick(["observer", "participant", "moderator"])},
             "startRecording": lambda who: {},

@@ -3,6 +3,11 @@
  *
  * `palaver schema` also has the limits of sizes and the patterns of texts.
  */
+export interface AbsentPeer {
+    peer: string;
+    identity: string;
+    joinedAt: number;
+}
 /** Event with the ids of the peers that currently speak, loudest first. Repeated when their audio levels change. */
 export interface ActiveSpeakers {
     peers: string[];
@@ -605,6 +610,14 @@ export interface JoinSdpAnswer {
     transport: string;
     sdp: string;
     generation: number;
+}
+export interface KeepPeers {
+    /** Suspended or lost peers to whom your connection works. */
+    peers: AbsentPeer[];
+}
+export interface KeepPeersResult {
+    /** Peers who may stay in the call, each with the sources that a moderator has muted. */
+    kept: Record<string, ("camera" | "data" | "microphone" | "screen" | "screenAudio")[]>;
 }
 export interface KickUser {
     peer?: string | null | undefined;
@@ -1841,6 +1854,11 @@ export interface Verbs {
     heartbeat: {
         params: Heartbeat;
         result: HeartbeatResult;
+    };
+    /** Keep peers in the call who have lost their node, but not their connection to you. */
+    keepPeers: {
+        params: KeepPeers;
+        result: KeepPeersResult;
     };
     /** Get the state of your room, or of any room with the grant roomList. */
     roomInfo: {

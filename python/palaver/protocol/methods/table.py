@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any, Literal, NamedTuple
 
 from palaver.protocol.methods import (
+    absent_peer,
     agent,
     auth,
     consumer,
@@ -58,6 +59,10 @@ METHODS: dict[str, Method] = {
         "SessionHandler", session.Heartbeat, session.HeartbeatResult,
         "Keep the session alive, compare clocks, and acknowledge events. The node drops events that everybody has acknowledged.",
         copied="never",
+    ),
+    "keepPeers": Method(
+        "AbsentPeerHandler", absent_peer.KeepPeers, absent_peer.KeepPeersResult,
+        "Keep peers in the call who have lost their node, but not their connection to you.",
     ),
     "roomInfo": Method(
         "SessionHandler", session.RoomInfo, session.RoomInfoResult | session.NotModifiedResult,

@@ -49,6 +49,7 @@ from palaver.rooms.participant import Participant
 from palaver.rooms.reserved import REGISTRY
 from palaver.rooms.rights import (
     OWN_NAME,
+    RANK,
     ClaimOverrides,
     Claims,
     check_kind_unchanged,
@@ -406,6 +407,9 @@ class SessionHandler:
         room = self.sessions.rooms.get(name)
         is_same_room = room is not None and room.log.epoch == previous.epoch  # only another copy may have been closed
         end = self.ends.find(name, claims.identity, previous.ticket, None if is_same_room else previous.epoch)
+        if end is None and previous.joined_at is not None:
+            rank = RANK[self.sessions.role_at(name, claims)]
+            end = self.ends.find_seatless(name, claims.identity, previous.joined_at, rank)
         if end is None and room is not None and previous.joined_at is not None:
             seat = room.find_participant(claims.identity)
             if seat and seat.joined_at > previous.joined_at and not seat.session.has_holder(previous.ticket):
