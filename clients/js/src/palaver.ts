@@ -13,6 +13,7 @@
  * same events, so listeners need no second code path. When a node shuts down, the client continues at another one.
  */
 
+import { AbsentPeers } from "./palaver-absent-peers.js";
 import { Credentials, type Token } from "./palaver-credentials.js";
 import { deadline } from "./palaver-deadline.js";
 import { Emitter, type KeyOrString } from "./palaver-emitter.js";
@@ -125,6 +126,11 @@ export class Palaver extends Emitter<ClientEvents> {
   #room = new Room();
   #peerRequests = new PeerRequests((params, options) => this.call("sendMessage", params, options));
   #leaseKeeper = new LeaseKeeper(this.#room.leases, this.#request.bind(this), this.#onEvent.bind(this));
+  #absentPeers = new AbsentPeers(this.#room, {
+    isJoined: () => this.state === "joined",
+    keepPeers: (params, timeoutMs) => this.call("keepPeers", params, { timeoutMs }),
+    handleEvent: (type, params) => this.#onEvent(type, params),
+  });
   #unreliableChannel = new UnreliableChannel((type, params) => this.#onEvent(type, params));
   /** Whether the media node supports data channels. */
   #hasDataChannels = false;
@@ -276,6 +282,11 @@ export class Palaver extends Emitter<ClientEvents> {
   /** Add the data channel for lossy messages to a new connection with the SFU, if the SFU supports it. Used by `MediaNodeCall`. */
   carryLossy(pc: RTCPeerConnection): void {
     if (this.#hasDataChannels) this.#unreliableChannel.open(pc);
+  }
+
+  /** Keep peers in the room who lose their node while `isConnected` is true. Return a function that ends this. Used by `PeerToPeerCall`. */
+  keepPeers(isConnected: (peer: string) => boolean): () => void {
+    return this.#absentPeers.keep(isConnected);
   }
 
   /** Make the SFU send a packet. Return false if there is no open data channel for that. Used by `MediaNodeCall`. */
@@ -641,6 +652,10 @@ export class Palaver extends Emitter<ClientEvents> {
       if (hasGap) return this.#dropSocket(4010, "an event is missing", this.#silent?.socket);
       this.#seq = params.seq;
     }
+    if (type === "peerLeft" && this.#room.holdsBack(params)) {
+      if (!this.peers.get(params.peer)?.suspended) this.#onEvent("peerSuspended", { peer: params.peer });
+      return;
+    }
     if (type === "peerLeft")
       for (const { id, peer } of [...this.producers.values()])
         if (peer === params.peer) this.#onEvent("producerClosed", { id, peer, reason: params.reason });
@@ -648,6 +663,7 @@ export class Palaver extends Emitter<ClientEvents> {
     // Deferred, because the event may be one of several in the reply to a resume.
     if (type === "youMoved") queueMicrotask(() => this.#followMove(params));
     if (!this.#room.apply(type, params) || this.#intercept(type, params)) return;
+    if (type === "peerJoined") this.#absentPeers.followReturn(params.identity);
     this.#deliver(type, params, false);
     this.emit("changed", {});
   }

@@ -66,11 +66,12 @@ class _StrangerDetector:
     def check(self) -> bool:
         """Return whether the room has started again since the previous call, and has an unknown identity."""
         room = self._room
-        is_new = room.epoch != self._epoch and self._peers.isdisjoint([room.you.id, *room.peers])
+        seated = room.peers.keys() - room.seatless.keys()
+        is_new = room.epoch != self._epoch and self._peers.isdisjoint([room.you.id, *seated])
         is_restarted = room.id == self._id and not self._had_audience and (self._is_restarted or is_new)
         has_stranger = is_restarted and any(peer.identity not in self._known for peer in room.peers.values())
         # In an empty room, the first to arrive shows whether the meeting is the same.
-        self._is_restarted = is_restarted and bool(self._known) and not room.peers
+        self._is_restarted = is_restarted and bool(self._known) and not seated
         self._remember()
         return has_stranger
 

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from msgspec import Struct, convert, field
-from msgspec.structs import asdict, astuple
+from msgspec.structs import asdict, astuple, replace
 
 from palaver.client.events import Event
 
@@ -117,6 +117,10 @@ class Room:
     def __init__(self, reply: Mapping[str, Any], leases: Leases | None = None) -> None:
         self.peers: dict[str, Peer] = {}
         self.producers: dict[str, Producer] = {}
+        self.seatless: dict[str, float] = {}
+        """Peers who stay in `peers` although their session has ended, each with the time of its stay, in seconds."""
+        self.may_stay: Callable[[str], bool] = lambda peer: False
+        """Test whether a peer may stay without a session. Set by `AbsentPeers`."""
         self.own: set[str] = _own_producers(reply)
         """Ids of the client's own producers."""
         self._announced_sources: set[tuple[str, str]] = set()
@@ -173,14 +177,15 @@ class Room:
     def replace(self, reply: Mapping[str, Any]) -> list[Event]:
         """Apply a complete snapshot. Return the differences as events, so that listeners need no separate code for snapshots."""
         peers, producers, own = self.peers, self.producers, self.own
-        before, audience = self._state_as_events(), self.audience
+        before, audience, name = self._state_as_events(), self.audience, self.id
         self._set_room_state(reply)
         self._set_members(reply)
+        size = {"size": self.audience, "listed": len(self.peers) + (not reply["you"].get("unlisted"))}
+        self._keep_seatless(peers if self.id == name else {}, producers)
         self.own = _own_producers(reply)
         closed = own - self.own if reply.get("resumed") and "producers" in reply["you"] else set()
         deletions = [deletion for deletion in reply.get("deletions", ()) if deletion not in self._deletions]
         self._deletions.extend(deletions)
-        size = {"size": self.audience, "listed": len(self.peers) + (not reply["you"].get("unlisted"))}
         return [
             *(Event("producerClosed", {"id": id, "peer": self.you.id, "reason": "missed"}) for id in closed),
             *self._member_changes(peers, producers),
@@ -190,6 +195,26 @@ class Room:
             *(Event("messagesDeleted", {**deletion, "by": "hidden"}) for deletion in deletions),
             *self.news(reply),
         ]
+
+    def _keep_seatless(self, peers: Mapping[str, Peer], producers: Mapping[str, Producer]) -> None:
+        """Add the earlier peers whom a snapshot lacks, if they may stay and their identities have no new session."""
+        identities = {peer.identity for peer in self.peers.values()}
+        staying = [id for id, peer in peers.items() if peer.identity not in identities and self.may_stay(id)]
+        self.seatless = {id: self.seatless.get(id, 0.0) for id in staying}
+        self.peers |= {id: replace(peers[id], suspended=True) for id in staying}
+        self.producers = {id: p for id, p in producers.items() if p.peer in self.seatless} | self.producers
+
+    def holds_back(self, departure: Event) -> bool:
+        """Keep a peer whose session has expired, if the peer may stay. Return whether its `peerLeft` must be held back."""
+        peer, has_expired = departure["peer"], departure.get("reason") == "timeout" and not departure.get("unlisted")
+        stays = has_expired and peer in self.peers and peer not in self.seatless and self.may_stay(peer)
+        if stays:
+            self.seatless[peer] = 0.0
+        return stays
+
+    def departure_of(self, peer: str, reason: str = "timeout") -> Event:
+        """Return the event `peerLeft` that ends the stay of a peer without a session."""
+        return Event("peerLeft", {"peer": peer, "reason": reason, "identity": self.peers[peer].identity})
 
     def news(self, reply: Mapping[str, Any]) -> Iterator[Event]:
         """Yield a `message` event for each stored message in a join reply that this client has not received yet."""
@@ -363,6 +388,7 @@ class Room:
                 self.peers[event["peer"]] = Peer.from_wire(event.params)
             case "peerLeft":
                 self.peers.pop(event["peer"], None)
+                self.seatless.pop(event["peer"], None)
                 self._announced_sources = {entry for entry in self._announced_sources if entry[0] != event["peer"]}
                 self.producers = {id: p for id, p in self.producers.items() if p.peer != event["peer"]}
             case "peerSuspended" | "peerResumed" if peer is not None:

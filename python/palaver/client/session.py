@@ -17,6 +17,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal
 
+from palaver.client.absent_peers import AbsentPeers
 from palaver.client.codec import Codec, Encoding, Message, new_id
 from palaver.client.credentials import Credentials, Token
 from palaver.client.errors import ClientError, ConnectionLost, RequestRefused, RequestTimeout, SessionLost
@@ -567,18 +568,13 @@ class Session:
             self.last_seq = event.seq
         self._emit(event)
 
-    def _emit(self, event: Event, *, is_applied: bool = False) -> None:  # noqa: PLR0912
+    def _emit(self, event: Event, *, is_applied: bool = False) -> None:
         if event.name == "youToken":
             self._credentials.update_token(event.get("token"))
             if self._credentials.is_due:
                 self._renew_credentials()
-        if self.room is not None and not is_applied:
-            if event.name == "peerLeft":
-                params = {"peer": event["peer"], "reason": event.get("reason", "")}
-                for id in self.room.sent_by(event["peer"]):
-                    self._emit(Event("producerClosed", {"id": id, **params}))
-            if not self.room.apply(event):
-                return
+        if self.room is not None and not is_applied and not self._apply(self.room, event):
+            return
         if self.room and (self.peer_requests.handle_event(self.room, event) or self._lease_keeper.handle_event(event)):
             return
         if event.name == "message" and self._late_messages.record(event.params, is_applied):
@@ -595,6 +591,27 @@ class Session:
         self.events.put(event)
         if event.name == "youMoved":  # later, because the event may be one of several in the reply to a resume
             asyncio.get_running_loop().call_soon(self._follow_move, event)
+
+    def _apply(self, room: Room, event: Event) -> bool:
+        """Apply an event to the room, after emitting the events that it implies. Return whether to emit the event itself."""
+        if event.name == "peerLeft" and room.holds_back(event):
+            if not room.peers[event["peer"]].suspended:
+                self._emit(Event("peerSuspended", {"peer": event["peer"]}))
+            return False
+        if event.name == "peerLeft":
+            params = {"peer": event["peer"], "reason": event.get("reason", "")}
+            for id in room.sent_by(event["peer"]):
+                self._emit(Event("producerClosed", {"id": id, **params}))
+        is_new = room.apply(event)
+        for peer in [*room.seatless] if event.name == "peerJoined" else ():
+            if room.peers[peer].identity == event["identity"]:
+                self._emit(room.departure_of(peer))
+        return is_new
+
+    def keep_peers(self, room: Room, is_connected: Callable[[str], bool]) -> None:
+        """Keep peers in the room who lose their node while `is_connected` is true."""
+        keeper = AbsentPeers(room, is_connected, lambda: self.state == "joined", self.call, self._emit)
+        self._start_task("absent peers", keeper.run())
 
     def _follow_move(self, event: Event) -> None:
         """Leave the room, and join the destination of a move as a new session with the same name and attributes."""

@@ -9,6 +9,8 @@ export type Peer = PeerInfo & {
     suspended: boolean;
     muted: Source[];
     grants: Record<string, unknown>;
+    /** Time for which the peer has stayed without a session, because its peer-to-peer connection works, in ms. Usually absent. */
+    seatlessMs?: number;
 };
 /** The local participant. `peer` is an alias of `id`. */
 export type LocalPeer = OwnPeerInfo & Pick<PeerInfo, "quality"> & {
@@ -53,6 +55,10 @@ export declare class Room {
     peers: Map<string, Peer>;
     producers: Map<string, ProducerInfo>;
     readonly leases: Leases;
+    /** Test whether a peer may stay without a session. Set by `AbsentPeers`. */
+    mayStay: (_peer: string) => boolean;
+    /** Peers who stay in `peers` although their session has ended. See `AbsentPeers`. */
+    get seatless(): Peer[];
     /** Apply the result of a request of this client, because the node sends no event to the participant who caused a change. */
     applyReply(method: string, params: any, result: any): void;
     /**
@@ -66,5 +72,7 @@ export declare class Room {
      * snapshots. `fresh` means a new session, for which the loss of your own producers is not reported as `producerClosed`.
      */
     replace(reply: JoinResult, fresh: boolean): RoomEvent[];
+    /** Keep a peer whose session has expired, if the peer may stay. Return whether the event `peerLeft` must be held back. */
+    holdsBack({ peer, reason, unlisted }: Events["peerLeft"]): boolean;
 }
 export {};

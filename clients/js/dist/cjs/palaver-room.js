@@ -51,8 +51,12 @@ class Room {
     peers = new Map();
     producers = new Map();
     leases = new Leases();
+    mayStay = (_peer) => false;
     #ownProducers = new Set();
     #messageIds = new Set();
+    get seatless() {
+        return [...this.peers.values()].filter(({ seatlessMs }) => seatlessMs !== undefined);
+    }
     applyReply(method, params, result) {
         if (method === "createProducer")
             this.#ownProducers.add(result.id);
@@ -144,7 +148,7 @@ class Room {
         else if (type === "audienceSize" && this.details) {
             this.details.audience = params.size;
             if (this.you && !this.you.grants["hidden"])
-                this.you.unlisted = params.listed <= this.peers.size;
+                this.you.unlisted = params.listed <= this.peers.size - this.seatless.length;
         }
         else if (type === "producerAdded" && !isYou)
             this.producers.set(params.id, { paused: false, ...params });
@@ -172,9 +176,13 @@ class Room {
     }
     replace(reply, fresh) {
         const [peers, producers, own, before] = [this.peers, this.producers, this.#ownProducers, this.#propertyEvents()];
+        const isSameRoom = this.details?.id === reply.room.id;
         [this.you, this.details] = [{ ...reply.you, id: reply.you.peer }, reply.room];
         this.peers = new Map(reply.peers.map((peer) => [peer.peer, peerOf(peer)]));
         this.producers = new Map(reply.producers.filter(({ peer }) => peer !== reply.you.peer).map((producer) => [producer.id, { ...producer }]));
+        for (const peer of isSameRoom ? peers.values() : [])
+            if (!this.peers.has(peer.id))
+                this.#keepSeatless(peer, producers);
         this.#ownProducers = new Set((reply.you.producers ?? []).map(({ id }) => id));
         const events = [];
         if (!fresh && reply.you.producers)
@@ -189,6 +197,21 @@ class Room {
             if (this.#recordMessage(message.id))
                 events.push(["message", message]);
         return events;
+    }
+    holdsBack({ peer, reason, unlisted }) {
+        const known = this.peers.get(peer);
+        const stays = reason === "timeout" && !unlisted && known !== undefined && known.seatlessMs === undefined && this.mayStay(peer);
+        if (stays)
+            known.seatlessMs = 0;
+        return stays;
+    }
+    #keepSeatless(peer, producers) {
+        if (!this.mayStay(peer.id) || [...this.peers.values()].some(({ identity }) => identity === peer.identity))
+            return;
+        this.peers.set(peer.id, { seatlessMs: 0, ...peer, suspended: true });
+        for (const [id, producer] of producers)
+            if (producer.peer === peer.id && !this.producers.has(id))
+                this.producers.set(id, producer);
     }
     #recordMessage(id) {
         if (this.#messageIds.has(id))

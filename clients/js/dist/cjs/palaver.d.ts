@@ -114,6 +114,8 @@ export declare class Palaver extends Emitter<ClientEvents> {
     say(data: unknown, { topic, ...delivery }?: Saying): Promise<string>;
     /** Add the data channel for lossy messages to a new connection with the SFU, if the SFU supports it. Used by `MediaNodeCall`. */
     carryLossy(pc: RTCPeerConnection): void;
+    /** Keep peers in the room who lose their node while `isConnected` is true. Return a function that ends this. Used by `PeerToPeerCall`. */
+    keepPeers(isConnected: (peer: string) => boolean): () => void;
     /** Make the SFU send a packet. Return false if there is no open data channel for that. Used by `MediaNodeCall`. */
     probeMediaNode(): boolean;
     /** Send a heartbeat with a short timeout, and look for another node if there is no reply. Used by calls when incoming RTP stops. */

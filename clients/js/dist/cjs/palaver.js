@@ -1,6 +1,7 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.Palaver = exports.RequestRefused = exports.PeerRefused = exports.PalaverError = exports.Emitter = exports.ConnectionLost = void 0;
+const palaver_absent_peers_js_1 = require("./palaver-absent-peers.js");
 const palaver_credentials_js_1 = require("./palaver-credentials.js");
 const palaver_deadline_js_1 = require("./palaver-deadline.js");
 const palaver_emitter_js_1 = require("./palaver-emitter.js");
@@ -50,6 +51,11 @@ class Palaver extends palaver_emitter_js_1.Emitter {
     #room = new palaver_room_js_1.Room();
     #peerRequests = new palaver_peer_requests_js_1.PeerRequests((params, options) => this.call("sendMessage", params, options));
     #leaseKeeper = new palaver_lease_keeper_js_1.LeaseKeeper(this.#room.leases, this.#request.bind(this), this.#onEvent.bind(this));
+    #absentPeers = new palaver_absent_peers_js_1.AbsentPeers(this.#room, {
+        isJoined: () => this.state === "joined",
+        keepPeers: (params, timeoutMs) => this.call("keepPeers", params, { timeoutMs }),
+        handleEvent: (type, params) => this.#onEvent(type, params),
+    });
     #unreliableChannel = new palaver_unreliable_channel_js_1.UnreliableChannel((type, params) => this.#onEvent(type, params));
     #hasDataChannels = false;
     #seq = 0;
@@ -160,6 +166,9 @@ class Palaver extends palaver_emitter_js_1.Emitter {
     carryLossy(pc) {
         if (this.#hasDataChannels)
             this.#unreliableChannel.open(pc);
+    }
+    keepPeers(isConnected) {
+        return this.#absentPeers.keep(isConnected);
     }
     probeMediaNode() {
         return this.#unreliableChannel.probe();
@@ -523,6 +532,11 @@ class Palaver extends palaver_emitter_js_1.Emitter {
                 return this.#dropSocket(4010, "an event is missing", this.#silent?.socket);
             this.#seq = params.seq;
         }
+        if (type === "peerLeft" && this.#room.holdsBack(params)) {
+            if (!this.peers.get(params.peer)?.suspended)
+                this.#onEvent("peerSuspended", { peer: params.peer });
+            return;
+        }
         if (type === "peerLeft")
             for (const { id, peer } of [...this.producers.values()])
                 if (peer === params.peer)
@@ -533,6 +547,8 @@ class Palaver extends palaver_emitter_js_1.Emitter {
             queueMicrotask(() => this.#followMove(params));
         if (!this.#room.apply(type, params) || this.#intercept(type, params))
             return;
+        if (type === "peerJoined")
+            this.#absentPeers.followReturn(params.identity);
         this.#deliver(type, params, false);
         this.emit("changed", {});
     }

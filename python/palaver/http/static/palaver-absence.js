@@ -91,8 +91,9 @@ function strangerDetector(client) {
     let hadAudience = false;
     const known = new Set([...peers.values()].map(({ identity }) => identity));
     return () => {
-        const identities = [...client.peers.values()].map(({ identity }) => identity);
-        const hasSamePeer = client.you?.peer === you?.peer || [...peers.keys()].some((id) => client.peers.has(id));
+        const seated = new Map([...client.peers].filter(([, { seatlessMs }]) => seatlessMs === undefined));
+        const identities = [...seated.values()].map(({ identity }) => identity);
+        const hasSamePeer = client.you?.peer === you?.peer || [...peers.keys()].some((id) => seated.has(id));
         const isNewRoom = client.room?.epoch !== room?.epoch && !hasSamePeer;
         hadAudience ||= Boolean(room?.audience); // its members are unknown, and any of them may be listed after a restart
         isRestarted = client.room?.id === room?.id && !hadAudience && (isRestarted || isNewRoom);

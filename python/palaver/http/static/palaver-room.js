@@ -66,8 +66,14 @@ export class Room {
     peers = new Map();
     producers = new Map();
     leases = new Leases();
+    /** Test whether a peer may stay without a session. Set by `AbsentPeers`. */
+    mayStay = (_peer) => false;
     #ownProducers = new Set();
     #messageIds = new Set();
+    /** Peers who stay in `peers` although their session has ended. See `AbsentPeers`. */
+    get seatless() {
+        return [...this.peers.values()].filter(({ seatlessMs }) => seatlessMs !== undefined);
+    }
     /** Apply the result of a request of this client, because the node sends no event to the participant who caused a change. */
     applyReply(method, params, result) {
         if (method === "createProducer")
@@ -167,7 +173,7 @@ export class Room {
         else if (type === "audienceSize" && this.details) {
             this.details.audience = params.size;
             if (this.you && !this.you.grants["hidden"])
-                this.you.unlisted = params.listed <= this.peers.size;
+                this.you.unlisted = params.listed <= this.peers.size - this.seatless.length;
         }
         else if (type === "producerAdded" && !isYou)
             this.producers.set(params.id, { paused: false, ...params });
@@ -199,9 +205,13 @@ export class Room {
      */
     replace(reply, fresh) {
         const [peers, producers, own, before] = [this.peers, this.producers, this.#ownProducers, this.#propertyEvents()];
+        const isSameRoom = this.details?.id === reply.room.id;
         [this.you, this.details] = [{ ...reply.you, id: reply.you.peer }, reply.room];
         this.peers = new Map(reply.peers.map((peer) => [peer.peer, peerOf(peer)]));
         this.producers = new Map(reply.producers.filter(({ peer }) => peer !== reply.you.peer).map((producer) => [producer.id, { ...producer }]));
+        for (const peer of isSameRoom ? peers.values() : [])
+            if (!this.peers.has(peer.id))
+                this.#keepSeatless(peer, producers);
         this.#ownProducers = new Set((reply.you.producers ?? []).map(({ id }) => id));
         const events = [];
         if (!fresh && reply.you.producers)
@@ -216,6 +226,23 @@ export class Room {
             if (this.#recordMessage(message.id))
                 events.push(["message", message]);
         return events;
+    }
+    /** Keep a peer whose session has expired, if the peer may stay. Return whether the event `peerLeft` must be held back. */
+    holdsBack({ peer, reason, unlisted }) {
+        const known = this.peers.get(peer);
+        const stays = reason === "timeout" && !unlisted && known !== undefined && known.seatlessMs === undefined && this.mayStay(peer);
+        if (stays)
+            known.seatlessMs = 0;
+        return stays;
+    }
+    /** Add a peer whom a snapshot lacks, with its `producers`, if the peer may stay and its identity has no new session. */
+    #keepSeatless(peer, producers) {
+        if (!this.mayStay(peer.id) || [...this.peers.values()].some(({ identity }) => identity === peer.identity))
+            return;
+        this.peers.set(peer.id, { seatlessMs: 0, ...peer, suspended: true });
+        for (const [id, producer] of producers)
+            if (producer.peer === peer.id && !this.producers.has(id))
+                this.producers.set(id, producer);
     }
     /** Remember the id of a received room message, to drop duplicates. Return false if the message was received before. */
     #recordMessage(id) {

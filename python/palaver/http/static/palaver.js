@@ -12,6 +12,7 @@
  * `peers` and `producers` mirror the room. After a reconnect the client receives the missed events, or a snapshot that it converts into the
  * same events, so listeners need no second code path. When a node shuts down, the client continues at another one.
  */
+import { AbsentPeers } from "./palaver-absent-peers.js";
 import { Credentials } from "./palaver-credentials.js";
 import { deadline } from "./palaver-deadline.js";
 import { Emitter } from "./palaver-emitter.js";
@@ -74,6 +75,11 @@ export class Palaver extends Emitter {
     #room = new Room();
     #peerRequests = new PeerRequests((params, options) => this.call("sendMessage", params, options));
     #leaseKeeper = new LeaseKeeper(this.#room.leases, this.#request.bind(this), this.#onEvent.bind(this));
+    #absentPeers = new AbsentPeers(this.#room, {
+        isJoined: () => this.state === "joined",
+        keepPeers: (params, timeoutMs) => this.call("keepPeers", params, { timeoutMs }),
+        handleEvent: (type, params) => this.#onEvent(type, params),
+    });
     #unreliableChannel = new UnreliableChannel((type, params) => this.#onEvent(type, params));
     /** Whether the media node supports data channels. */
     #hasDataChannels = false;
@@ -214,6 +220,10 @@ export class Palaver extends Emitter {
     carryLossy(pc) {
         if (this.#hasDataChannels)
             this.#unreliableChannel.open(pc);
+    }
+    /** Keep peers in the room who lose their node while `isConnected` is true. Return a function that ends this. Used by `PeerToPeerCall`. */
+    keepPeers(isConnected) {
+        return this.#absentPeers.keep(isConnected);
     }
     /** Make the SFU send a packet. Return false if there is no open data channel for that. Used by `MediaNodeCall`. */
     probeMediaNode() {
@@ -610,6 +620,11 @@ export class Palaver extends Emitter {
                 return this.#dropSocket(4010, "an event is missing", this.#silent?.socket);
             this.#seq = params.seq;
         }
+        if (type === "peerLeft" && this.#room.holdsBack(params)) {
+            if (!this.peers.get(params.peer)?.suspended)
+                this.#onEvent("peerSuspended", { peer: params.peer });
+            return;
+        }
         if (type === "peerLeft")
             for (const { id, peer } of [...this.producers.values()])
                 if (peer === params.peer)
@@ -621,6 +636,8 @@ export class Palaver extends Emitter {
             queueMicrotask(() => this.#followMove(params));
         if (!this.#room.apply(type, params) || this.#intercept(type, params))
             return;
+        if (type === "peerJoined")
+            this.#absentPeers.followReturn(params.identity);
         this.#deliver(type, params, false);
         this.emit("changed", {});
     }
