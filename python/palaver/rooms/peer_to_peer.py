@@ -6,16 +6,27 @@ import re
 import struct
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Final, Literal
+from typing import TYPE_CHECKING, Final, Literal, cast
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from palaver.native import OfferAnswer, media_of_sdp, narrow_sdp
 from palaver.protocol.errors import ExceededLimit, ProtocolError, stale_generation
-from palaver.protocol.events import MediaMuted, MediaUnmuted, TransportAnswer, TransportOffer, TransportRejected
+from palaver.protocol.events import (
+    MediaMuted,
+    MediaUnmuted,
+    TransportAnswer,
+    TransportOffer,
+    TransportRejected,
+    TransportRestart,
+)
 from palaver.protocol.types import Candidate, Source
+from palaver.rooms.negotiation_backlog import NegotiationBacklog, NegotiationEvent
 from palaver.rooms.participant import Participant
 from palaver.rooms.rights import UNRESTRICTED, MediaRights
+from palaver.rooms.session import LogEntry, SignalingSession
+from palaver.rooms.term_history import renumber
 from palaver.rooms.timers import TimerQueue
 from palaver.rooms.tracks import MAX_EARLY_CANDIDATES, EarlyCandidates
 
@@ -95,6 +106,9 @@ class PeerConnection(OfferAnswer):
     last_made: int | None = None
     """Generation of the last offer that a peer made itself, whose ICE candidates stay valid while an offer that the node
     generated is current. None if the current offer is a peer's own."""
+    asked_to_repeat: int | None = None
+    """Generation of an offer that the node has asked for again. The offerer ignores the request if it has the answer,
+    which a lost owner may have delivered without replicating it. Such an offer must not win every later glare."""
 
     @property
     def offerer(self) -> str | None:
@@ -108,12 +122,17 @@ class PeerConnection(OfferAnswer):
         _, _, is_answered, side = _PROGRESS.unpack(self.progress)
         return self.key[1:][side] if is_answered else None
 
+    def other_than(self, peer: str) -> str:
+        return self.key[2] if self.key[1] == peer else self.key[1]
+
     def offer(self, sender: str, receiver: str, generation: int) -> Literal["new", "glare", "repeat"]:
         """Register an offer, and return whether it is "new", a "repeat", or wins a "glare" against an offer of the receiver.
 
         A repeat must not be forwarded. Raises ProtocolError stale_generation, or conflict if the offer loses a glare. The state
         is then unchanged.
         """
+        if self.asked_to_repeat == self.generation < generation:
+            self._close_offer()
         outcome = self.take_offer(sender > receiver, generation)
         if outcome == "yields":
             raise ProtocolError(
@@ -157,10 +176,26 @@ class PeerConnection(OfferAnswer):
             raise stale_generation(self.generation)
         if generation > self.generation or (self.offerer or self.answerer or author) != author:
             raise ProtocolError("wrong_state", f"that peer has no offer or answer of generation {generation} to reject")
+        self._close_offer()
+
+    def _close_offer(self) -> None:
         progress = bytearray(self.progress)
         progress[_OFFERER_BYTES] = bytes(5)
         self.progress = bytes(progress)
         self.mark_changed()
+
+    def has_superseded(self, event: NegotiationEvent) -> bool:
+        """Return whether an event is an offer that is no longer open, or the rejection of an earlier generation."""
+        if isinstance(event, TransportOffer):
+            return (event.from_, event.generation) != (self.offerer, self.generation)
+        return isinstance(event, TransportRejected) and event.generation != self.generation
+
+    def waiting_peer(self, receiver: str, sender: str, events: Sequence[NegotiationEvent]) -> str | None:
+        """Return the peer that may wait for an answer in vain, if `receiver` has lost all messages of `sender` but `events`."""
+        current = {type(event) for event in events if event.generation == self.generation}
+        if self.is_open:
+            return sender if self.offerer == sender and TransportOffer not in current else None
+        return None if current & {TransportAnswer, TransportRejected} else receiver
 
     def admit_candidates(
         self, sender: str, generation: int, candidates: list[Candidate | str], end: bool, now: float, timers: TimerQueue
@@ -251,11 +286,16 @@ class PeerConnections(dict[Key, PeerConnection]):
         for key in participant.peer_connections:
             connection = self.pop(key)
             connection.close()
-            other = participants[key[2] if key[1] == peer else key[1]]
+            other = participants[connection.other_than(peer)]
             del other.peer_connections[key]
             other.peer_connections_opened -= connection.opener == other.peer
         participant.peer_connections.clear()  # a replaced agent keeps its participant
         participant.peer_connections_opened = 0
+
+
+def _add_entry(backlog: NegotiationBacklog, entry: LogEntry) -> None:
+    event = cast(NegotiationEvent, entry.codec.decode_event(entry.kind, entry.body))
+    backlog.add(entry.seq, event, len(entry.body))
 
 
 _UNANNOUNCED: Final[frozenset[Source]] = frozenset({"microphone", "camera"})
@@ -311,6 +351,65 @@ class PeerNegotiation:
         receiver.session.send_event(TransportRejected(sender.peer, connection.key[0], connection.generation, cause))
         connection.reopening = ""
         self._apply_rights_to(connection)
+
+    def start_backlog(self, session: SignalingSession) -> NegotiationBacklog:
+        """Return a backlog with the negotiation events of the log that a session's client has not acknowledged."""
+        log = self._room.log
+        count = min(len(log), max(log.count_after(session.seq_done), 0))
+        # Redelivered events wait in the log until the reply is sent, and other events need room there, too.
+        backlog = NegotiationBacklog(log.number_at(log.seq - count), log.max_events // 4, log.max_bytes // 2)
+        for entry in log.negotiation_for(session.peer_id or "", count):
+            _add_entry(backlog, entry)
+        return backlog
+
+    def keep(self, session: SignalingSession, entry: LogEntry) -> None:
+        """Keep a negotiation event for a session that has no socket."""
+        if session.backlog is None:
+            session.backlog = self.start_backlog(session)
+        _add_entry(session.backlog, entry)
+
+    def redeliver(self, session: SignalingSession, backlog: NegotiationBacklog | None, last_seq: int | None) -> None:
+        """Send the offers, answers and candidates that a client has missed, because it resumes with a snapshot.
+
+        Where an offer or answer may be lost, ask the offerer to repeat an unanswered offer. `last_seq` is the client's last
+        event, or None if that number belongs to another copy of the room.
+        """
+        room, receiver = self._room, session.participant
+        assert receiver is not None, "only a joined session can resume"
+        backlog = backlog or self.start_backlog(session)
+        seen = session.common_seq if last_seq is None else session.first_missed(last_seq)
+        has_gap = last_seq is None or seen < backlog.complete_after
+        unseen = room.log.count_after(renumber(room.term_history, seen))
+        requests = room.log.max_events // 4
+        for key in receiver.peer_connections:
+            connection = self.connections[key]
+            sender = connection.other_than(receiver.peer)
+            kept = backlog.events.get((key[0], sender), ())
+            missed = [event for seq, event, _ in kept if room.log.count_after(seq) < unseen]
+            missed = [event for event in missed if not connection.has_superseded(event)]
+            for event in missed:
+                session.send_event(self._with_current_mutes(event))
+            if has_gap and requests and (offerer := connection.waiting_peer(receiver.peer, sender, missed)):
+                requests -= 1  # the log must hold these events until the reply is sent
+                self._ask_to_repeat(connection, offerer)
+
+    def ask_to_repeat(self, connection: PeerConnection) -> None:
+        """Ask for a new offer, because the latest offer or answer of a connection may be lost."""
+        if connection.offerer is not None:
+            self._ask_to_repeat(connection, connection.offerer)
+        elif connection.answerer is not None:
+            self._ask_to_repeat(connection, connection.other_than(connection.answerer))
+
+    def _ask_to_repeat(self, connection: PeerConnection, offerer: str) -> None:
+        connection.asked_to_repeat = connection.generation
+        answerer = connection.other_than(offerer)
+        self._room.notify(TransportRestart(answerer, connection.key[0], connection.generation + 1, "lost"), to=offerer)
+
+    def _with_current_mutes(self, event: NegotiationEvent) -> NegotiationEvent:
+        """Return an event that does not undo the mutes of the snapshot before it."""
+        if not isinstance(event, TransportOffer | TransportAnswer):
+            return event
+        return replace(event, muted=[*self._room.mutes.muted_sources(self._room.participants[event.from_].identity)])
 
     def _filter_sdp(self, connection: PeerConnection, sender: Participant, receiver: Participant, sdp: str) -> str:
         """Return the SDP without media that the rights forbid, and store the original if anything was removed."""

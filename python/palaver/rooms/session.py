@@ -24,6 +24,7 @@ from palaver.protocol.events import (
 )
 from palaver.protocol.methods.transport import IceCandidate, SdpOffer
 from palaver.protocol.types import Candidate, Source
+from palaver.rooms.negotiation_backlog import NEGOTIATION_EVENTS, NegotiationBacklog
 from palaver.rooms.rights import ClaimOverrides, Claims, shared_identities, viewer_prefix
 from palaver.rooms.term_history import renumber
 from palaver.rooms.timers import Timer
@@ -110,10 +111,12 @@ class RoomLog(EventLogTail):
     Entries have consecutive *positions* that end at `seq`. Only an event from before one of the `gaps` has a lower number.
     """
 
-    __slots__ = ("gaps", "old")
+    __slots__ = ("gaps", "max_bytes", "max_events", "old")
 
     def __init__(self, epoch: int, max_events: int, max_bytes: int, seq: int = 0) -> None:
         """Create a log whose first event gets the sequence number `seq + 1`."""
+        self.max_events = max_events
+        self.max_bytes = max_bytes
         self.old = seq
         """Sequence number up to which the next call of `drop_old_entries` drops events."""
         self.gaps: tuple[tuple[int, int], ...] = ()
@@ -150,16 +153,24 @@ class RoomLog(EventLogTail):
         missed = self.count_after(seq)
         if not 0 <= missed <= len(self):
             return None
-        entries: list[LogEntry] = []
-        for position, entry in enumerate(self.newest(missed)[:count], self.seq - missed + 1):
-            if type(entry) is tuple:  # a frame of a RELAYED_EVENTS event, which the fast path has appended
-                to, frame = entry
-                codec, number = codec_of(frame), self.number_at(position)
-                kind, body = codec.kind_and_body(frame)
-                entries.append(LogEntry(self.epoch, number, RELAYED_EVENTS[kind], None, to, None, codec, body))
-            else:
-                entries.append(entry)
-        return entries
+        return [
+            self._entry_of_frame(position, *entry) if type(entry) is tuple else entry
+            for position, entry in enumerate(self.newest(missed)[:count], self.seq - missed + 1)
+        ]
+
+    def negotiation_for(self, peer: str, count: int) -> list[LogEntry]:
+        """Return the NEGOTIATION_EVENTS for a peer among the newest `count` entries, which the log must have."""
+        return [
+            self._entry_of_frame(position, *entry) if type(entry) is tuple else entry
+            for position, entry in enumerate(self.newest(count), self.seq - count + 1)
+            if (entry[0] == peer if type(entry) is tuple else entry.to == peer and entry.kind in NEGOTIATION_EVENTS)
+        ]
+
+    def _entry_of_frame(self, position: int, to: str, frame: bytes) -> LogEntry:
+        """Return the entry for a frame of a RELAYED_EVENTS event, which the fast path has appended."""
+        codec = codec_of(frame)
+        kind, body = codec.kind_and_body(frame)
+        return LogEntry(self.epoch, self.number_at(position), RELAYED_EVENTS[kind], None, to, None, codec, body)
 
     def trim(self, seq: int) -> None:
         """Drop the entries up to and including `seq`, which all participants have acknowledged."""
@@ -248,6 +259,7 @@ class SignalingSession(RoomEventListener):
 
     __slots__ = (
         "awaits_join_reply",
+        "backlog",
         "blocked_channels",
         "claims",
         "common_seq",
@@ -311,6 +323,8 @@ class SignalingSession(RoomEventListener):
         """Sequence number after which a corked session's events are held back."""
         self.awaits_join_reply = False
         """Whether the reply to the join or resume is still to be sent. The client cannot process events without it."""
+        self.backlog: NegotiationBacklog | None = None
+        """Offers, answers and candidates that the client may have missed, while the session has no socket."""
         self.failed_auths = 0
         self.is_joining = False
         """Whether a join of this session is waiting for the media node or for the application's authorization."""
@@ -438,6 +452,7 @@ class SignalingSession(RoomEventListener):
     def on_reconnected(self) -> None:
         assert self.room is not None and self.participant is not None, "only a joined session can resume"
         self.transition("resume")
+        self.backlog = None
         self.room.dispatcher.disconnected.discard(self.participant.peer)
         self.cancel_timers()
         self.mark_changed()
@@ -460,6 +475,8 @@ class SignalingSession(RoomEventListener):
         sink, last = self.sink, self.last_seq
         seq = entry.seq
         if sink is None or self.corked or seq <= last:
+            if sink is None and entry.kind in NEGOTIATION_EVENTS and self.room is not None:
+                self.room.negotiation.keep(self, entry)
             return
         frame = entry.frame(MSGPACK if sink.binary else JSON, last)
         droppable = entry.kind.droppable

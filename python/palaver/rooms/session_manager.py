@@ -579,6 +579,7 @@ class SessionManager:
             old_sink.close(CloseCode.STATE_GAP if is_repeat else CloseCode.REPLACED, "resumed on another socket")
         new_session.sink = None
         new_session.transition("end")
+        backlog = session.backlog
         session.on_reconnected()
         can_replay = epoch in (None, session.room.log.epoch) and not session.is_foreign_seq(last_seq)
         missed = session.missed_events(last_seq) if can_replay else None
@@ -587,6 +588,8 @@ class SessionManager:
         session.last_seq = session.room.log.seq
         session.cork(session.last_seq)
         session.awaits_join_reply = True
+        if missed is None and session.participant.peer_connections:
+            session.room.negotiation.redeliver(session, backlog, last_seq if can_replay else None)
         self.resumes["snapshot" if missed is None else "replayed"] += 1
         return session, missed
 
@@ -596,6 +599,8 @@ class SessionManager:
         session.transition("lose")
         if session.room is not None and session.participant is not None:  # the client cannot report the end
             self.room_timers.limit_speech(session.room, session.participant.peer, HOLD_SECONDS)
+            if session.participant.peer_connections:
+                session.backlog = session.room.negotiation.start_backlog(session)
         return self.start_grace_period(session, now, max_seconds)
 
     def failure_noticed_by(self) -> float:

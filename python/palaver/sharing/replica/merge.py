@@ -14,6 +14,7 @@ from operator import itemgetter
 from msgspec import Struct
 from msgspec.structs import replace
 
+from palaver.native import OfferAnswer
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.events import Message
 from palaver.protocol.methods.conversation import SendMessageResult
@@ -32,6 +33,7 @@ from palaver.rooms.turns import Steps, in_steps
 from palaver.sharing.replica.snapshot import (
     EventRecord,
     ParticipantRecord,
+    PeerConnectionRecord,
     ProducerRecord,
     RoomRestorer,
     SessionRecord,
@@ -117,8 +119,7 @@ def merge_rooms(
     yield from in_steps([*known_tracks], check_tracks)
     peers = {participant.peer for participant, _ in remaining()}
     for connection in remote.connections:
-        if peers.issuperset(connection.key[1:]):
-            merger.restorer.restore_connection(connection)
+        merger.restore_connection(connection, are_adopted=peers.issuperset(connection.key[1:]))
     room.issued_number = max(room.issued_number, remote.room.leases.last)
     for part in room.parts:
         part.finish_merge(copy)
@@ -270,6 +271,17 @@ class _RoomMerger(Struct, frozen=True):
             self.manager.end(participant.session, "left")
 
     # --- media and messages ---
+
+    def restore_connection(self, record: PeerConnectionRecord, *, are_adopted: bool) -> None:
+        """Adopt a peer-to-peer connection if both of its peers are adopted, or if it has a later offer or answer."""
+        negotiation, remote = self.room.negotiation, OfferAnswer()
+        remote.progress = record.progress
+        local = negotiation.connections.get(record.key) or OfferAnswer()
+        is_later = (remote.generation, not remote.is_open) > (local.generation, not local.is_open)
+        if are_adopted or (is_later and all(peer in self.room.dispatcher.listed for peer in record.key[1:])):
+            self.restorer.restore_connection(record)
+            if is_later:  # this log lacks the description, and its receiver may resume without a snapshot
+                negotiation.ask_to_repeat(negotiation.connections[record.key])
 
     def restore_producers(self, adopted: list[tuple[Participant, ParticipantRecord]]) -> None:
         """Adopt the producers of the remote copy, oldest first, except those whose id is taken in the local room."""
