@@ -332,6 +332,12 @@ def _kill_processes(cluster: HostCluster, host: int) -> None:
             os.kill(pid, signal.SIGKILL)
 
 
+def install_clients() -> None:
+    """Install the third-party clients of the call, which takes minutes at the first time."""
+    python_with(SDK)
+    installed("livekit-client", HERE)
+
+
 @asynccontextmanager
 async def mixed_call(
     directory: Path,
@@ -346,9 +352,7 @@ async def mixed_call(
     `settings` apply to all nodes, and `ttl` is the lifetime of the tokens, in seconds. Only the nodes with `blocked_roles` can
     have their event loops blocked, because such nodes cannot be forked.
     """
-    # An installation during the call would block its clients.
-    python_with(SDK)
-    installed("livekit-client", HERE)
+    install_clients()  # an installation during the call would block its clients
     shared = min(FIRST_HOSTS[role] for role in roles)
     hosts = FIRST_HOSTS | dict.fromkeys(roles, shared)
     with host_cluster(directory, 0) as cluster, ExitStack() as processes:

@@ -24,7 +24,7 @@ from harness.histories.failure_table import (
     STALL,
     UNNOTICED,
 )
-from harness.histories.mixed_call import CLIENT_HOST, FIRST_HOSTS, mixed_call
+from harness.histories.mixed_call import CLIENT_HOST, FIRST_HOSTS, install_clients, mixed_call
 from harness.networks.host_network import needs_hosts
 from harness.services.tls import trusting
 from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
@@ -38,8 +38,11 @@ needs_chromium = pytest.mark.skipif(chromium_path() is None, reason="needs Chrom
 
 IN_LONG_CALL = {((MEDIA,), BLOCKED), ((HOME,), KILL)}
 """Cases that also occur in the call that outlasts its first token, which has to wait anyway."""
-IN_CI = {(row.roles, row.failures[index % len(row.failures)]) for index, row in enumerate(ROWS)} - IN_LONG_CALL
-"""One case of each other row. Rows with several failures contribute different ones."""
+IN_COMBINED_CASE = {((OWNER,), POWER_LOSS), ((HOME,), STALL)}
+"""Cases whose outcomes the power loss of owner and home shows, too. Each case with a silent home takes a minute."""
+ONE_OF_EACH_ROW = {(row.roles, row.failures[index % len(row.failures)]) for index, row in enumerate(ROWS)}
+"""One case of each row. Rows with several failures contribute different ones."""
+IN_CI = ONE_OF_EACH_ROW - IN_LONG_CALL - IN_COMBINED_CASE
 CASES = [
     pytest.param(
         roles,
@@ -73,7 +76,8 @@ async def test_clients_outlast_their_first_token_and_certificate_and_can_still_r
         issued = authority.issue_cert(*names, not_after=datetime.fromtimestamp(expiry, UTC))
         issued.private_key_and_cert_chain_pem.write_to_path(file)
 
-    issue(expiry := time.time() + 3 * ttl)
+    install_clients()  # so that the first certificate has to last only for the start of the call
+    issue(expiry := time.time() + 1.5 * ttl)
     settings = (f"gateway.tls_certificate={file}", f"gateway.tls_key={file}", "auth.leeway_seconds=0")
     tls = trusting(authority)
     async with mixed_call(tmp_path, [HOME], *settings, blocked_roles=[MEDIA], tls=tls, ttl=ttl) as (call, home):
