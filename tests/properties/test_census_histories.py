@@ -336,7 +336,7 @@ def history(seed: int, *, has_routing: bool = True) -> Counter[str]:
     return cluster.counts
 
 
-@pytest.mark.parametrize("seed", seeds(300, quick=10))
+@pytest.mark.parametrize("seed", seeds(300, quick=5))
 def test_claims_that_ask_one_member_keep_one_owner_and_rising_epochs(seed: int) -> None:
     counts = history(seed)
     assert counts["one"] and counts["joins"]

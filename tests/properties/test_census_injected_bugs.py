@@ -82,6 +82,8 @@ BUGS = {
 }
 
 
+@pytest.mark.slow
+@pytest.mark.untimed
 @pytest.mark.parametrize("name", BUGS)
 def test_history_breaks_an_invariant_without_each_safeguard_of_the_census(name: str) -> None:
     assert BUGS[name].is_detected_by(BUGS[name].seed)

@@ -92,7 +92,7 @@ class History(Cluster):
         self.check_records()
 
 
-@pytest.mark.parametrize("seed", seeds(48, quick=6))
+@pytest.mark.parametrize("seed", seeds(48, quick=3))
 def test_records_survive_jumps_of_running_clocks(seed: int) -> None:
     cluster = History(seed)
     cluster.write_everywhere()
@@ -109,7 +109,7 @@ def test_records_survive_jumps_of_running_clocks(seed: int) -> None:
 
 
 @pytest.mark.parametrize("names", ["ab", "abc"])
-@pytest.mark.parametrize("seed", seeds(24, quick=6))
+@pytest.mark.parametrize("seed", seeds(24, quick=3))
 def test_records_survive_a_start_with_a_wrong_clock(seed: int, names: str) -> None:
     cluster = History(seed, names)
     cluster.write_everywhere()

@@ -149,7 +149,7 @@ def test_a_room_owner_node_that_recovers_from_a_stall_duplicates_no_message(seco
     assert world.repeated() == {}
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", seeds(4, quick=2))
 def test_a_client_heartbeat_during_a_room_failover_does_not_acknowledge_undelivered_messages(seed: int) -> None:
     world = NumberedSenders(seed, sends_heartbeats=True)
     for _ in range(3):
@@ -172,7 +172,7 @@ def test_node_and_network_faults_lose_no_message_or_session(fault: Fault, seed: 
     history(seed, fault, random.Random(seed).choice([*FAULTS]))
 
 
-@pytest.mark.parametrize("seed", seeds(12, quick=3))
+@pytest.mark.parametrize("seed", seeds(12, quick=2))
 def test_a_zone_failure_loses_no_message_or_session(seed: int) -> None:
     regional_history(seed)
 

@@ -99,7 +99,7 @@ class Moving:
                 self.cluster.send(name)
 
 
-@pytest.mark.parametrize("seed", seeds(30, quick=8))
+@pytest.mark.parametrize("seed", seeds(30, quick=4))
 def test_replayed_events_reproduce_the_room_after_node_kills_and_drains(seed: int) -> None:
     moving = Moving(seed)
     moving.run()

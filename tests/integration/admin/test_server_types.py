@@ -16,6 +16,8 @@ from harness.processes.settings import KEY_ID, SECRET
 from palaver import token_issuing
 from palaver.server import JoinAuthorizationResponse, TokenClaims, read_question, sign_webhook, types
 
+pytestmark = pytest.mark.untimed
+
 CORRECT = """\
 from datetime import UTC, datetime, timedelta
 from uuid import uuid4

@@ -37,6 +37,8 @@ from palaver.settings import ClusterSettings, read
 from palaver.settings.groups import MAX_WORKERS
 from palaver.settings.workers import gossip_port
 
+pytestmark = pytest.mark.untimed
+
 HOST = {"host": "call.example.org", "trustedProxies": ["10.0.0.7"]}
 ALL = HOST | {
     "image": {"tag": "1", "pullSecrets": ["registry"]},

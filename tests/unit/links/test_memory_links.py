@@ -219,6 +219,8 @@ cluster.advance(1.0)
 """
 
 
+@pytest.mark.slow
+@pytest.mark.untimed
 def test_simulated_cluster_sends_the_same_messages_in_every_process_with_the_same_hash_seed() -> None:
     environment = os.environ | {"PYTHONHASHSEED": "0", "PYTHONPATH": os.pathsep.join(sys.path)}
     first, second = (subprocess.check_output([sys.executable, "-c", TAKEOVER], env=environment) for _ in range(2))

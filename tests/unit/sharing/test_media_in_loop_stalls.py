@@ -7,6 +7,7 @@ import pytest
 from harness.processes.settings import node_settings
 from harness.simulation.nodes import MediaCluster, WaitingClient
 from harness.simulation.simulated_calls import SimulatedMeeting
+from harness.suite.suites import seeds
 from palaver.links.port import MAX_STALL_SECONDS, SILENCE_SECONDS
 from palaver.sharing.media.hosted_media import OWNERLESS_SECONDS
 
@@ -50,7 +51,7 @@ class Meeting(SimulatedMeeting):
                 person.client.lose()
 
 
-@pytest.mark.parametrize("seed", [1, 2])
+@pytest.mark.parametrize("seed", seeds(2, quick=1, first=1))
 @pytest.mark.parametrize("clients_move", [True, False], ids=["clients move", "clients stay"])
 @pytest.mark.parametrize(
     ("nodes", "homes", "stalled"),

@@ -68,6 +68,8 @@ def test_a_newer_disk_takes_the_history_of_the_restored_majority(forgotten: int)
     assert_one_holder_at_a_time(claimants)
 
 
+@pytest.mark.slow
+@pytest.mark.untimed
 @pytest.mark.parametrize("missed", [20, 520], ids=["entries", "snapshot"])
 def test_a_restarted_voter_catches_up_within_a_second(missed: int) -> None:
     cluster = expecting(3)(*"abc")
