@@ -1,7 +1,7 @@
 """Installation of the packages and programs that slow tests use, so that no test waits for a download or a compiler.
 
     PYTHONPATH=tests python -m harness.programs.prepare packages  # npm projects and LiveKit's Agents SDK
-    PYTHONPATH=tests python -m harness.programs.prepare programs  # Go programs and the last release, which compile for minutes
+    PYTHONPATH=tests python -m harness.programs.prepare programs  # Go programs, the last release and the benchmarks' rivals
 
 A test that runs without this step installs what it needs itself.
 """
@@ -22,8 +22,6 @@ HARNESS = Path(__file__).parents[1]
 
 def install_packages() -> None:
     python_with("livekit-agents")
-    python_with("broadcast-rivals")
-    python_with("socketio")
     if shutil.which("npm"):
         for lock_file in HARNESS.glob("*/package-lock.json"):
             installed("", lock_file.parent)
@@ -35,6 +33,8 @@ def build_programs() -> None:
             go_program(module)
     if not missing_history():
         earlier_python(LAST_RELEASE)
+    python_with("broadcast-rivals")
+    python_with("socketio")
 
 
 if __name__ == "__main__":
