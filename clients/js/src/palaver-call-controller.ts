@@ -29,8 +29,8 @@ export interface View extends Pick<CallState, "participants" | "recorded" | "aud
   state: State | "knocking";
   /** Error that ended the call; null during the call and after `leave`. */
   error: (Error & { reason?: string }) | null;
-  /** Last error that did not end the call, such as a denied camera. */
-  problem: (Error & { reason?: string }) | null;
+  /** Last error that did not end the call, such as a denied camera. A problem with one `peer` ends when that peer connects or leaves. */
+  problem: (Error & { reason?: string; peer?: string }) | null;
   /** The local participant; null before the join. */
   you: Participant | null;
   /** Entries to render as tiles: `participants`, with one entry for each camera of a participant who has several. */
@@ -157,6 +157,9 @@ export class CallController extends Emitter<CallControllerEvents> {
       if (error.reason === "other_call") this.#startCall(this.#stopCall()); // the room was recreated with the other kind of call
       else this.#update({ problem: error });
     });
+    const clearProblemOf = (peer: string | null) => this.view.problem?.peer === peer && this.#update({ problem: null });
+    call.on("connection", ({ peer, state }) => state === "connected" && clearProblemOf(peer));
+    call.listen({ peerLeft: ({ peer }) => clearProblemOf(peer) });
     call.on("absence", ({ reason, sources }) =>
       this.#update({ absence: { reason, sources: sources.filter((source) => source !== "screenAudio") } }));
     call.on("state", ({ participants, recorded, audience }) => {

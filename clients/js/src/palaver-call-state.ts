@@ -30,9 +30,9 @@ interface ReducedVideo {
 /** Kind of call: over the media node, or peer to peer. */
 export type Kind = "node" | "p2p";
 
-/** One camera of another participant in a call over the media node. */
+/** One camera of another participant. */
 export interface Camera {
-  /** Id of the producer. */
+  /** Id of the producer. In a peer-to-peer call, an id that only tells the participant's cameras apart. */
   id: string;
   /** Label that the publisher has given the camera, or an empty string. */
   label: string;
@@ -65,7 +65,7 @@ export interface Participant {
   tracks: Partial<Record<Source, MediaStreamTrack>>;
   /** Additional tracks of a source that has several, such as music beside a microphone, or a second camera. */
   more?: { source: Source; track: MediaStreamTrack }[];
-  /** Cameras that are on, the oldest first, or else the newest paused one. Absent for you and in a peer-to-peer call. */
+  /** Cameras that are on, the oldest first, or else the newest paused one. Absent for you. */
   cameras?: Camera[];
   /** Whether the participant sends or has announced any media. */
   sends: boolean;
@@ -113,7 +113,7 @@ export interface CallState {
 export class CallStateTracker implements CallState {
   speakers: string[] = [];
   readonly #call: Call;
-  /** Tracks of each peer in the order of arrival, by producer id, or by source in a peer-to-peer call. */
+  /** Tracks of each peer in the order of arrival, by producer id, or by source for a track without one. */
   #tracks = new Map<string, Map<string, ReceivedTrack>>();
   /** Connection state by peer, or under null in a call over the media node. */
   #connections = new Map<string | null, RTCPeerConnectionState | undefined>();
@@ -203,9 +203,12 @@ export class CallStateTracker implements CallState {
 
   /** Return the track to show for each source: the newest one that is not paused, or else the newest. */
   #mainTracks(received: ReceivedTrack[]): Map<Source, ReceivedTrack> {
-    const { producers } = this.#call.client;
-    const isLive = ({ producer }: ReceivedTrack) => producer === null || producers.get(producer)?.paused === false;
-    return new Map([...received, ...received.filter(isLive)].map((entry) => [entry.source, entry]));
+    return new Map([...received, ...received.filter((entry) => this.#isLive(entry))].map((entry) => [entry.source, entry]));
+  }
+
+  #isLive({ producer, track }: ReceivedTrack): boolean {
+    const { kind, client } = this.#call;
+    return kind === "p2p" ? track.enabled && !track.muted : producer === null || client.producers.get(producer)?.paused === false;
   }
 
   #localParticipant({ peer, identity, name, role, attributes = {}, quality }: LocalPeer): Participant {
@@ -229,6 +232,14 @@ export class CallStateTracker implements CallState {
     });
   }
 
+  /** Return the cameras of a participant in a peer-to-peer call, who need not announce them. */
+  #receivedCameras(received: ReceivedTrack[]): Camera[] {
+    const all = received.filter(({ source }) => source === "camera");
+    const live = all.filter((entry) => this.#isLive(entry));
+    return (live.length > 0 ? live : all.slice(-1)).map(({ producer, track }) =>
+      ({ id: producer ?? "camera", label: "", track, reduced: undefined, demand: undefined }));
+  }
+
   #remoteParticipant({ peer, identity, name, role, attributes, suspended, quality }: Peer, producers: Producer[]): Participant {
     const { kind } = this.#call;
     const received = [...(this.#tracks.get(peer)?.values() ?? [])];
@@ -249,7 +260,7 @@ export class CallStateTracker implements CallState {
       call: attributes["call"] ?? (producers.length > 0 ? announcedKind : kind),
       connection: this.#connections.get(kind === "p2p" ? peer : null),
       ...rated(quality),
-      ...(kind === "node" && { cameras: this.#camerasOf(producers) }),
+      cameras: kind === "node" ? this.#camerasOf(producers) : this.#receivedCameras(received),
       ...(producers.some(({ encrypted }) => encrypted) && { encrypted: true }),
       ...(missing.length > 0 && { missing: Object.fromEntries(missing) }),
       ...([...this.#reduced.values()].some((video) => video.peer === peer && video.isReported && video.overloaded) && { overloaded: true }),

@@ -36,7 +36,10 @@ export interface Local {
   producer: string;
 }
 
-/** Sender, source and producer id of a remote track. `producer` is null in a peer-to-peer call. */
+/**
+ * Sender, source and producer id of a remote track. In a peer-to-peer call, `producer` is null, or for a further track of a source an id
+ * that only tells the tracks apart.
+ */
 export interface TrackOf {
   peer: string;
   source: string;
@@ -133,6 +136,15 @@ function toCandidateInit(wire: RTCIceCandidateInit | string | null): RTCIceCandi
   return { ...init, sdpMLineIndex, candidate: (init.candidate ?? "").trim() };
 }
 
+interface TransportOptions {
+  /** Selector of the audio sections that may receive stereo, by index. */
+  isStereo?: (section: number) => boolean;
+  /** STUN and TURN servers, which apply until the first ICE restart. */
+  iceServers?: RTCIceServer[];
+  /** Whether all media share one transport from the start. If not, each section gathers candidates, as a peer without BUNDLE needs. */
+  isBundled?: boolean;
+}
+
 /**
  * Wrapper of one RTCPeerConnection that sends offers and trickles ICE candidates through the node. `name` identifies the connection in the
  * protocol.
@@ -153,21 +165,19 @@ export class Transport {
   #rejectClosed: (reason: PalaverError) => void = () => {};
   /** Rejects when the connection is closed. */
   readonly #closed = new Promise<never>((_, reject) => (this.#rejectClosed = reject));
+  readonly #isStereo: (section: number) => boolean;
 
-  /**
-   * `to` is the remote peer in a peer-to-peer call. `isStereo` selects, by index, the audio sections that may receive stereo. `iceServers`
-   * apply until the first ICE restart.
-   */
+  /** `to` is the remote peer in a peer-to-peer call. */
   constructor(
     readonly client: Palaver,
     readonly name: string,
     to?: string,
-    readonly isStereo = (_section: number) => false,
-    iceServers = client.iceServers,
+    { isStereo = () => false, iceServers = client.iceServers, isBundled = true }: TransportOptions = {},
   ) {
+    this.#isStereo = isStereo;
     this.#closed.catch(() => {}); // avoids an unhandled rejection when no operation is pending
     this.address = to ? { transport: name, to } : { transport: name };
-    this.pc = new RTCPeerConnection({ iceServers, bundlePolicy: "max-bundle" });
+    this.pc = new RTCPeerConnection({ iceServers, bundlePolicy: isBundled ? "max-bundle" : "max-compat" });
     this.pc.onicecandidate = ({ candidate }) => {
       if (candidate?.candidate) this.#localCandidates.push(candidate.toJSON());
       else if (!candidate) this.#isGathered = true;
@@ -180,7 +190,10 @@ export class Transport {
     this.pc.setConfiguration?.({ ...this.pc.getConfiguration(), iceServers: this.client.iceServers });
   }
 
-  /** Create and send an offer, and return the node's reply. Roll the offer back if the node refuses. Reject if the connection closes. */
+  /**
+   * Create and send an offer, and return the node's reply. Reject if the connection closes. An offer to the media node is rolled back if the
+   * request fails. An offer to a peer stays open, and the next call repeats that offer with the candidates gathered since, unless ICE restarts.
+   */
   offer(params: Pick<SdpOffer, "direction">, options?: RTCOfferOptions): Promise<SdpOfferResult> {
     return this.whileOpen(this.#offer(params, options));
   }
@@ -190,8 +203,10 @@ export class Transport {
     const iceRestart = this.needsRestart || options?.iceRestart === true;
     this.needsRestart = false;
     if (iceRestart) this.updateIceServers();
-    preferRedundancy(this.pc);
-    await this.setLocalDescription(await this.pc.createOffer({ ...options, iceRestart }));
+    if (iceRestart || !this.address.to || this.pc.signalingState === "stable") {
+      preferRedundancy(this.pc);
+      await this.setLocalDescription(await this.pc.createOffer({ ...options, iceRestart }));
+    }
     const generation = ++this.generation;
     const sdp = this.address.to ? this.sdp : withAudioNack(this.sdp);
     const reply = this.client.call("sdpOffer", { ...this.address, ...params, sdp, generation });
@@ -203,14 +218,14 @@ export class Transport {
       return result;
     } catch (error) {
       this.hold();
-      if (this.pc.signalingState === "have-local-offer") await this.pc.setLocalDescription({ type: "rollback" });
+      if (!this.address.to && this.pc.signalingState === "have-local-offer") await this.pc.setLocalDescription({ type: "rollback" });
       throw error;
     }
   }
 
   /** Set the local description, with stereo requested in the audio sections that `isStereo` selects. */
   protected async setLocalDescription({ type, sdp = "" }: RTCSessionDescriptionInit): Promise<void> {
-    const marked = withStereo(sdp, (_, index) => this.isStereo(index));
+    const marked = withStereo(sdp, (_, index) => this.#isStereo(index));
     // A browser may reject munged SDP. The call then continues in mono.
     const refused = marked === sdp || (await this.pc.setLocalDescription({ type, sdp: marked }).then(() => false, () => true));
     if (refused) await this.pc.setLocalDescription({ type, sdp });

@@ -15,6 +15,10 @@ export class Emitter<EventMap = Record<string, any>> {
     return () => void listeners.delete(listener);
   }
 
+  listenerCount(type: KeyOrString<EventMap>): number {
+    return this.#listeners.get(type)?.size ?? 0;
+  }
+
   emit<Name extends KeyOrString<EventMap>>(type: Name, detail: Payload<EventMap, Name>): void {
     for (const listener of [...(this.#listeners.get(type) ?? [])]) {
       try {

@@ -42,7 +42,7 @@ async function connectedCall(context) {
   context.after(() => call.close());
   call.start();
   await settle();
-  client.emit("transportAnswer", { from: "ben", transport: "p2p", generation: 1, sdp: "" });
+  client.emit("transportAnswer", { from: "ben", transport: "p2p", generation: 1, sdp: "a=group:BUNDLE 0\r\nm=audio 9\r\na=mid:0\r\n" });
   await settle();
   connections[0].become("connected");
   const pass = async (seconds, counter) => {

@@ -27,9 +27,10 @@ export interface View extends Pick<CallState, "participants" | "recorded" | "aud
     error: (Error & {
         reason?: string;
     }) | null;
-    /** Last error that did not end the call, such as a denied camera. */
+    /** Last error that did not end the call, such as a denied camera. A problem with one `peer` ends when that peer connects or leaves. */
     problem: (Error & {
         reason?: string;
+        peer?: string;
     }) | null;
     /** The local participant; null before the join. */
     you: Participant | null;

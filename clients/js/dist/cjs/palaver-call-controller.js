@@ -104,6 +104,9 @@ class CallController extends palaver_emitter_js_1.Emitter {
             else
                 this.#update({ problem: error });
         });
+        const clearProblemOf = (peer) => this.view.problem?.peer === peer && this.#update({ problem: null });
+        call.on("connection", ({ peer, state }) => state === "connected" && clearProblemOf(peer));
+        call.listen({ peerLeft: ({ peer }) => clearProblemOf(peer) });
         call.on("absence", ({ reason, sources }) => this.#update({ absence: { reason, sources: sources.filter((source) => source !== "screenAudio") } }));
         call.on("state", ({ participants, recorded, audience }) => {
             if (participants === this.view.participants && recorded === this.view.recorded && audience === this.view.audience)

@@ -13,9 +13,9 @@ interface ReducedVideo {
 }
 /** Kind of call: over the media node, or peer to peer. */
 export type Kind = "node" | "p2p";
-/** One camera of another participant in a call over the media node. */
+/** One camera of another participant. */
 export interface Camera {
-    /** Id of the producer. */
+    /** Id of the producer. In a peer-to-peer call, an id that only tells the participant's cameras apart. */
     id: string;
     /** Label that the publisher has given the camera, or an empty string. */
     label: string;
@@ -50,7 +50,7 @@ export interface Participant {
         source: Source;
         track: MediaStreamTrack;
     }[];
-    /** Cameras that are on, the oldest first, or else the newest paused one. Absent for you and in a peer-to-peer call. */
+    /** Cameras that are on, the oldest first, or else the newest paused one. Absent for you. */
     cameras?: Camera[];
     /** Whether the participant sends or has announced any media. */
     sends: boolean;

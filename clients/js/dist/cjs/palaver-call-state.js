@@ -97,9 +97,11 @@ class CallStateTracker {
         }, REDUCED_DELAY_MS);
     }
     #mainTracks(received) {
-        const { producers } = this.#call.client;
-        const isLive = ({ producer }) => producer === null || producers.get(producer)?.paused === false;
-        return new Map([...received, ...received.filter(isLive)].map((entry) => [entry.source, entry]));
+        return new Map([...received, ...received.filter((entry) => this.#isLive(entry))].map((entry) => [entry.source, entry]));
+    }
+    #isLive({ producer, track }) {
+        const { kind, client } = this.#call;
+        return kind === "p2p" ? track.enabled && !track.muted : producer === null || client.producers.get(producer)?.paused === false;
     }
     #localParticipant({ peer, identity, name, role, attributes = {}, quality }) {
         const { local, kind } = this.#call;
@@ -120,6 +122,11 @@ class CallStateTracker {
             return { id, label: label ?? "", track, reduced: reduced?.isReported ? reduced.level : undefined, demand: this.#call.demandOf(id) };
         });
     }
+    #receivedCameras(received) {
+        const all = received.filter(({ source }) => source === "camera");
+        const live = all.filter((entry) => this.#isLive(entry));
+        return (live.length > 0 ? live : all.slice(-1)).map(({ producer, track }) => ({ id: producer ?? "camera", label: "", track, reduced: undefined, demand: undefined }));
+    }
     #remoteParticipant({ peer, identity, name, role, attributes, suspended, quality }, producers) {
         const { kind } = this.#call;
         const received = [...(this.#tracks.get(peer)?.values() ?? [])];
@@ -139,7 +146,7 @@ class CallStateTracker {
             call: attributes["call"] ?? (producers.length > 0 ? announcedKind : kind),
             connection: this.#connections.get(kind === "p2p" ? peer : null),
             ...rated(quality),
-            ...(kind === "node" && { cameras: this.#camerasOf(producers) }),
+            cameras: kind === "node" ? this.#camerasOf(producers) : this.#receivedCameras(received),
             ...(producers.some(({ encrypted }) => encrypted) && { encrypted: true }),
             ...(missing.length > 0 && { missing: Object.fromEntries(missing) }),
             ...([...this.#reduced.values()].some((video) => video.peer === peer && video.isReported && video.overloaded) && { overloaded: true }),

@@ -30,7 +30,10 @@ export interface Local {
     held: boolean;
     producer: string;
 }
-/** Sender, source and producer id of a remote track. `producer` is null in a peer-to-peer call. */
+/**
+ * Sender, source and producer id of a remote track. In a peer-to-peer call, `producer` is null, or for a further track of a source an id
+ * that only tells the tracks apart.
+ */
 export interface TrackOf {
     peer: string;
     source: string;
@@ -97,6 +100,14 @@ export declare const newestPacketTime: (connections: RTCPeerConnection[]) => num
 export declare function prepareConnections(): void;
 /** Return the delay before a failed connection is replaced, in ms: 1 s, 2 s, 4 s … 15 s. */
 export declare const retryMs: (attempt: number) => number;
+interface TransportOptions {
+    /** Selector of the audio sections that may receive stereo, by index. */
+    isStereo?: (section: number) => boolean;
+    /** STUN and TURN servers, which apply until the first ICE restart. */
+    iceServers?: RTCIceServer[];
+    /** Whether all media share one transport from the start. If not, each section gathers candidates, as a peer without BUNDLE needs. */
+    isBundled?: boolean;
+}
 /**
  * Wrapper of one RTCPeerConnection that sends offers and trickles ICE candidates through the node. `name` identifies the connection in the
  * protocol.
@@ -105,7 +116,6 @@ export declare class Transport {
     #private;
     readonly client: Palaver;
     readonly name: string;
-    readonly isStereo: (_section: number) => boolean;
     readonly address: {
         transport: string;
         to?: string;
@@ -115,14 +125,14 @@ export declare class Transport {
     generation: number;
     /** Whether the next offer must restart ICE, because the connection has lost its path. */
     needsRestart: boolean;
-    /**
-     * `to` is the remote peer in a peer-to-peer call. `isStereo` selects, by index, the audio sections that may receive stereo. `iceServers`
-     * apply until the first ICE restart.
-     */
-    constructor(client: Palaver, name: string, to?: string, isStereo?: (_section: number) => boolean, iceServers?: RTCIceServer[]);
+    /** `to` is the remote peer in a peer-to-peer call. */
+    constructor(client: Palaver, name: string, to?: string, { isStereo, iceServers, isBundled }?: TransportOptions);
     /** Apply the client's current STUN and TURN servers to the connection, for the next ICE gathering. */
     updateIceServers(): void;
-    /** Create and send an offer, and return the node's reply. Roll the offer back if the node refuses. Reject if the connection closes. */
+    /**
+     * Create and send an offer, and return the node's reply. Reject if the connection closes. An offer to the media node is rolled back if the
+     * request fails. An offer to a peer stays open, and the next call repeats that offer with the candidates gathered since, unless ICE restarts.
+     */
     offer(params: Pick<SdpOffer, "direction">, options?: RTCOfferOptions): Promise<SdpOfferResult>;
     /** Set the local description, with stereo requested in the audio sections that `isStereo` selects. */
     protected setLocalDescription({ type, sdp }: RTCSessionDescriptionInit): Promise<void>;

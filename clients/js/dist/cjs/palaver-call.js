@@ -52,7 +52,6 @@ function toCandidateInit(wire) {
 class Transport {
     client;
     name;
-    isStereo;
     address;
     pc;
     generation = 0;
@@ -64,13 +63,14 @@ class Transport {
     #remoteCandidates = [];
     #rejectClosed = () => { };
     #closed = new Promise((_, reject) => (this.#rejectClosed = reject));
-    constructor(client, name, to, isStereo = (_section) => false, iceServers = client.iceServers) {
+    #isStereo;
+    constructor(client, name, to, { isStereo = () => false, iceServers = client.iceServers, isBundled = true } = {}) {
         this.client = client;
         this.name = name;
-        this.isStereo = isStereo;
+        this.#isStereo = isStereo;
         this.#closed.catch(() => { });
         this.address = to ? { transport: name, to } : { transport: name };
-        this.pc = new RTCPeerConnection({ iceServers, bundlePolicy: "max-bundle" });
+        this.pc = new RTCPeerConnection({ iceServers, bundlePolicy: isBundled ? "max-bundle" : "max-compat" });
         this.pc.onicecandidate = ({ candidate }) => {
             if (candidate?.candidate)
                 this.#localCandidates.push(candidate.toJSON());
@@ -91,8 +91,10 @@ class Transport {
         this.needsRestart = false;
         if (iceRestart)
             this.updateIceServers();
-        (0, palaver_audio_js_1.preferRedundancy)(this.pc);
-        await this.setLocalDescription(await this.pc.createOffer({ ...options, iceRestart }));
+        if (iceRestart || !this.address.to || this.pc.signalingState === "stable") {
+            (0, palaver_audio_js_1.preferRedundancy)(this.pc);
+            await this.setLocalDescription(await this.pc.createOffer({ ...options, iceRestart }));
+        }
         const generation = ++this.generation;
         const sdp = this.address.to ? this.sdp : (0, palaver_audio_js_1.withAudioNack)(this.sdp);
         const reply = this.client.call("sdpOffer", { ...this.address, ...params, sdp, generation });
@@ -106,13 +108,13 @@ class Transport {
         }
         catch (error) {
             this.hold();
-            if (this.pc.signalingState === "have-local-offer")
+            if (!this.address.to && this.pc.signalingState === "have-local-offer")
                 await this.pc.setLocalDescription({ type: "rollback" });
             throw error;
         }
     }
     async setLocalDescription({ type, sdp = "" }) {
-        const marked = (0, palaver_audio_js_1.withStereo)(sdp, (_, index) => this.isStereo(index));
+        const marked = (0, palaver_audio_js_1.withStereo)(sdp, (_, index) => this.#isStereo(index));
         const refused = marked === sdp || (await this.pc.setLocalDescription({ type, sdp: marked }).then(() => false, () => true));
         if (refused)
             await this.pc.setLocalDescription({ type, sdp });

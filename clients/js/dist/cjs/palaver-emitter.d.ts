@@ -7,5 +7,6 @@ export declare class Emitter<EventMap = Record<string, any>> {
     #private;
     /** Add a listener for an event. Return a function that removes the listener. */
     on<Name extends KeyOrString<EventMap>>(type: Name, listener: (detail: Payload<EventMap, Name>) => void): () => void;
+    listenerCount(type: KeyOrString<EventMap>): number;
     emit<Name extends KeyOrString<EventMap>>(type: Name, detail: Payload<EventMap, Name>): void;
 }

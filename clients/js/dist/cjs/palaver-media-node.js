@@ -249,7 +249,7 @@ class MediaNodeCall extends palaver_call_js_1.Call {
     }
     #createTransport(name) {
         const servers = this.client.iceServers.filter(({ username = "" }) => this.#needsTurn || !BUILT_IN_TURN_USER.test(username));
-        const transport = new palaver_call_js_1.Transport(this.client, name, undefined, () => name.startsWith("recv"), servers);
+        const transport = new palaver_call_js_1.Transport(this.client, name, undefined, { isStereo: () => name.startsWith("recv"), iceServers: servers });
         if (servers.length < this.client.iceServers.length)
             this.#fallBackToTurn(transport);
         this.#carryLossy(transport);

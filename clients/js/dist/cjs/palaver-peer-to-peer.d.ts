@@ -1,4 +1,4 @@
-/** A full-mesh call with one RTCPeerConnection per participant, including glare resolution and the recovery of failed connections. */
+/** A full-mesh call with one RTCPeerConnection per participant. */
 import { Call, type Tracks, type ReceiveOptions } from "./palaver-call.js";
 /** A call without a media node. Uploads each local track once per participant, and so suits small rooms. */
 export declare class PeerToPeerCall extends Call {
@@ -11,7 +11,7 @@ export declare class PeerToPeerCall extends Call {
     start(_options?: ReceiveOptions): void;
     /** Send tracks in addition to those already published. Never rejects: failures are emitted as `problem`. */
     publish(tracks: Tracks): Promise<void>;
-    close(): void;
-    restoreMedia(): Promise<void>;
     mutedChanged(): void;
+    restoreMedia(): Promise<void>;
+    close(): void;
 }

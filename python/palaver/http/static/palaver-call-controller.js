@@ -113,6 +113,9 @@ export class CallController extends Emitter {
             else
                 this.#update({ problem: error });
         });
+        const clearProblemOf = (peer) => this.view.problem?.peer === peer && this.#update({ problem: null });
+        call.on("connection", ({ peer, state }) => state === "connected" && clearProblemOf(peer));
+        call.listen({ peerLeft: ({ peer }) => clearProblemOf(peer) });
         call.on("absence", ({ reason, sources }) => this.#update({ absence: { reason, sources: sources.filter((source) => source !== "screenAudio") } }));
         call.on("state", ({ participants, recorded, audience }) => {
             if (participants === this.view.participants && recorded === this.view.recorded && audience === this.view.audience)

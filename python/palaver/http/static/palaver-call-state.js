@@ -12,7 +12,7 @@ export const tracksOf = ({ tracks, more = [] }, source) => [
 export class CallStateTracker {
     speakers = [];
     #call;
-    /** Tracks of each peer in the order of arrival, by producer id, or by source in a peer-to-peer call. */
+    /** Tracks of each peer in the order of arrival, by producer id, or by source for a track without one. */
     #tracks = new Map();
     /** Connection state by peer, or under null in a call over the media node. */
     #connections = new Map();
@@ -104,9 +104,11 @@ export class CallStateTracker {
     }
     /** Return the track to show for each source: the newest one that is not paused, or else the newest. */
     #mainTracks(received) {
-        const { producers } = this.#call.client;
-        const isLive = ({ producer }) => producer === null || producers.get(producer)?.paused === false;
-        return new Map([...received, ...received.filter(isLive)].map((entry) => [entry.source, entry]));
+        return new Map([...received, ...received.filter((entry) => this.#isLive(entry))].map((entry) => [entry.source, entry]));
+    }
+    #isLive({ producer, track }) {
+        const { kind, client } = this.#call;
+        return kind === "p2p" ? track.enabled && !track.muted : producer === null || client.producers.get(producer)?.paused === false;
     }
     #localParticipant({ peer, identity, name, role, attributes = {}, quality }) {
         const { local, kind } = this.#call;
@@ -126,6 +128,12 @@ export class CallStateTracker {
             const [track, reduced] = [this.#tracks.get(peer)?.get(id)?.track, this.#reduced.get(id)];
             return { id, label: label ?? "", track, reduced: reduced?.isReported ? reduced.level : undefined, demand: this.#call.demandOf(id) };
         });
+    }
+    /** Return the cameras of a participant in a peer-to-peer call, who need not announce them. */
+    #receivedCameras(received) {
+        const all = received.filter(({ source }) => source === "camera");
+        const live = all.filter((entry) => this.#isLive(entry));
+        return (live.length > 0 ? live : all.slice(-1)).map(({ producer, track }) => ({ id: producer ?? "camera", label: "", track, reduced: undefined, demand: undefined }));
     }
     #remoteParticipant({ peer, identity, name, role, attributes, suspended, quality }, producers) {
         const { kind } = this.#call;
@@ -147,7 +155,7 @@ export class CallStateTracker {
             call: attributes["call"] ?? (producers.length > 0 ? announcedKind : kind),
             connection: this.#connections.get(kind === "p2p" ? peer : null),
             ...rated(quality),
-            ...(kind === "node" && { cameras: this.#camerasOf(producers) }),
+            cameras: kind === "node" ? this.#camerasOf(producers) : this.#receivedCameras(received),
             ...(producers.some(({ encrypted }) => encrypted) && { encrypted: true }),
             ...(missing.length > 0 && { missing: Object.fromEntries(missing) }),
             ...([...this.#reduced.values()].some((video) => video.peer === peer && video.isReported && video.overloaded) && { overloaded: true }),

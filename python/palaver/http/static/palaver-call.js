@@ -70,7 +70,6 @@ function toCandidateInit(wire) {
 export class Transport {
     client;
     name;
-    isStereo;
     address;
     pc;
     /** Number of the latest offer. Answers and candidates carry this number, so that outdated ones can be dropped. */
@@ -86,17 +85,15 @@ export class Transport {
     #rejectClosed = () => { };
     /** Rejects when the connection is closed. */
     #closed = new Promise((_, reject) => (this.#rejectClosed = reject));
-    /**
-     * `to` is the remote peer in a peer-to-peer call. `isStereo` selects, by index, the audio sections that may receive stereo. `iceServers`
-     * apply until the first ICE restart.
-     */
-    constructor(client, name, to, isStereo = (_section) => false, iceServers = client.iceServers) {
+    #isStereo;
+    /** `to` is the remote peer in a peer-to-peer call. */
+    constructor(client, name, to, { isStereo = () => false, iceServers = client.iceServers, isBundled = true } = {}) {
         this.client = client;
         this.name = name;
-        this.isStereo = isStereo;
+        this.#isStereo = isStereo;
         this.#closed.catch(() => { }); // avoids an unhandled rejection when no operation is pending
         this.address = to ? { transport: name, to } : { transport: name };
-        this.pc = new RTCPeerConnection({ iceServers, bundlePolicy: "max-bundle" });
+        this.pc = new RTCPeerConnection({ iceServers, bundlePolicy: isBundled ? "max-bundle" : "max-compat" });
         this.pc.onicecandidate = ({ candidate }) => {
             if (candidate?.candidate)
                 this.#localCandidates.push(candidate.toJSON());
@@ -109,7 +106,10 @@ export class Transport {
     updateIceServers() {
         this.pc.setConfiguration?.({ ...this.pc.getConfiguration(), iceServers: this.client.iceServers });
     }
-    /** Create and send an offer, and return the node's reply. Roll the offer back if the node refuses. Reject if the connection closes. */
+    /**
+     * Create and send an offer, and return the node's reply. Reject if the connection closes. An offer to the media node is rolled back if the
+     * request fails. An offer to a peer stays open, and the next call repeats that offer with the candidates gathered since, unless ICE restarts.
+     */
     offer(params, options) {
         return this.whileOpen(this.#offer(params, options));
     }
@@ -119,8 +119,10 @@ export class Transport {
         this.needsRestart = false;
         if (iceRestart)
             this.updateIceServers();
-        preferRedundancy(this.pc);
-        await this.setLocalDescription(await this.pc.createOffer({ ...options, iceRestart }));
+        if (iceRestart || !this.address.to || this.pc.signalingState === "stable") {
+            preferRedundancy(this.pc);
+            await this.setLocalDescription(await this.pc.createOffer({ ...options, iceRestart }));
+        }
         const generation = ++this.generation;
         const sdp = this.address.to ? this.sdp : withAudioNack(this.sdp);
         const reply = this.client.call("sdpOffer", { ...this.address, ...params, sdp, generation });
@@ -135,14 +137,14 @@ export class Transport {
         }
         catch (error) {
             this.hold();
-            if (this.pc.signalingState === "have-local-offer")
+            if (!this.address.to && this.pc.signalingState === "have-local-offer")
                 await this.pc.setLocalDescription({ type: "rollback" });
             throw error;
         }
     }
     /** Set the local description, with stereo requested in the audio sections that `isStereo` selects. */
     async setLocalDescription({ type, sdp = "" }) {
-        const marked = withStereo(sdp, (_, index) => this.isStereo(index));
+        const marked = withStereo(sdp, (_, index) => this.#isStereo(index));
         // A browser may reject munged SDP. The call then continues in mono.
         const refused = marked === sdp || (await this.pc.setLocalDescription({ type, sdp: marked }).then(() => false, () => true));
         if (refused)

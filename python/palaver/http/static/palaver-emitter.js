@@ -7,6 +7,9 @@ export class Emitter {
         this.#listeners.set(type, listeners.add(listener));
         return () => void listeners.delete(listener);
     }
+    listenerCount(type) {
+        return this.#listeners.get(type)?.size ?? 0;
+    }
     emit(type, detail) {
         for (const listener of [...(this.#listeners.get(type) ?? [])]) {
             try {

@@ -286,7 +286,7 @@ export class MediaNodeCall extends Call {
         // Each allocation costs the node a TLS handshake, and most clients need none.
         const servers = this.client.iceServers.filter(({ username = "" }) => this.#needsTurn || !BUILT_IN_TURN_USER.test(username));
         // A receiving section may carry speech first and the audio of a screen later. Mono packets stay mono.
-        const transport = new Transport(this.client, name, undefined, () => name.startsWith("recv"), servers);
+        const transport = new Transport(this.client, name, undefined, { isStereo: () => name.startsWith("recv"), iceServers: servers });
         if (servers.length < this.client.iceServers.length)
             this.#fallBackToTurn(transport);
         this.#carryLossy(transport);
