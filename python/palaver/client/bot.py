@@ -36,6 +36,8 @@ Report = Callable[[str, Mapping[str, Any]], None]
 """Function called with the name and details of each reported event; see `Bot`."""
 
 PROGRESS_SECONDS = 10.0
+NEWCOMER_SECONDS = 2.0
+"""Time in which a newcomer to a peer-to-peer room can call before the bot does, in seconds."""
 
 
 class Bot:
@@ -160,6 +162,13 @@ class Bot:
 
     async def _start_peer_calls(self) -> None:
         self.client.answer_calls(self._answer_call)
+        try:
+            await self._announce_tracks()
+        finally:
+            for peer in list(self.client.room.peers):
+                self._call_peer(peer)
+
+    async def _announce_tracks(self) -> None:
         for track in self._tracks:
             # These producers cannot be consumed. They announce the tracks to the room, and whether they are muted.
             await self.client.call(
@@ -171,12 +180,17 @@ class Bot:
                 label=TRANSPORT,
             )
         self._report_event("sending", kinds=[track.kind for track in self._tracks])
-        for peer in list(self.client.room.peers):
-            self._tasks.start(self._call_peer(peer), f"bot: calling {peer}")
 
-    async def _call_peer(self, peer: str) -> None:
-        if peer not in self.client.media.calls.open:  # the peer may have called meanwhile
-            self._receive_call(await self.client.call_peer(peer, self._tracks))
+    async def _call_newcomer(self, peer: str) -> None:
+        """Call a newcomer who does not call, such as a program that only answers."""
+        await asyncio.sleep(NEWCOMER_SECONDS)
+        self._call_peer(peer)
+
+    def _call_peer(self, peer: str) -> None:
+        calls = self.client.media.calls
+        # The peer may have called or left meanwhile.
+        if peer in self.client.room.peers and peer not in calls.open and not self._has_left:
+            self._receive_call(calls.start(peer, self._tracks))
 
     def _answer_call(self, call: PeerCall) -> list[MediaStreamTrack]:
         self._receive_call(call)
@@ -199,12 +213,18 @@ class Bot:
         async for event in self.client.events():
             if event.name == "peerLeft" and self._recorder is not None:
                 self._recorder.close_files_of(event["peer"])
+            elif event.name == "peerJoined" and self._mode == "p2p":
+                self._tasks.start(self._call_newcomer(event["peer"]), f"bot: calling {event['peer']}")
             if event.name == "producerAdded" and self._mode == "media":
                 self._tasks.start(self._receive_producer(event["id"]), f"bot: watching {event['id']}")
             elif event.name == "rejoined" and self._mode == "p2p":
                 self._tasks.start(self._start_peer_calls(), "bot: calling everybody again")
             elif event.name == "tracksMissing":
                 self._report_missing(event["tracks"])
+            elif event.name == "problem":
+                self._report_event(
+                    "problem", message=f"call with {self._identity_of(event['peer'])}: {event['message']}"
+                )
             elif event.name == "mediaBlocked":
                 self._report_event(
                     "problem", message="no media get through: a firewall may be in the way, here or at the node"

@@ -15,6 +15,7 @@ from palaver.client.codec import Encoding, new_id
 from palaver.client.credentials import Token
 from palaver.client.errors import ClientError, TokenUnavailable
 from palaver.client.events import Event, EventStream
+from palaver.client.offer_inbox import OfferInbox
 from palaver.client.peer_requests import MethodHandler
 from palaver.client.pending_requests import TraceParent
 from palaver.client.room import Room
@@ -73,6 +74,7 @@ class Client:
             chance=chance or random.Random(),
             traceparent=traceparent,
         )
+        self._offer_inbox = OfferInbox(self._session)
 
     @property
     def url(self) -> str:
@@ -285,6 +287,7 @@ class Client:
             from palaver.client.media import MediaController
 
             self._media = MediaController(self)
+            self._media.calls.use_inbox(self._offer_inbox)
             if self._absence is not None:
                 self._media.suspend_sending(self._absence)
             self._watch_absences()
@@ -327,11 +330,14 @@ class Client:
         self.media.on_assigned = handler
 
     async def call_peer(self, peer: str, tracks: Sequence[MediaStreamTrack] = ()) -> PeerCall:
-        """Start a peer-to-peer call with a participant and send these tracks."""
+        """Start a peer-to-peer call with a participant and send these tracks. Return when the node has the offer.
+
+        The offer is repeated until the peer answers or refuses it. Later failures arrive as the event `problem`.
+        """
         return await self.media.calls.call(peer, tracks)
 
     def answer_calls(self, answering: Callable[[PeerCall], Sequence[MediaStreamTrack]]) -> None:
-        """Accept all incoming peer-to-peer calls. `answering` receives the new call and returns the tracks to send."""
+        """Accept all peer-to-peer calls, also waiting ones. `answering` receives the new call and returns the tracks to send."""
         self.media.calls.answer(answering)
 
 

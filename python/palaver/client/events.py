@@ -48,6 +48,7 @@ LOCAL = {
     "absence": "other people may be listening now, so nothing is sent until `resume_sending`; {reason}",
     "tracksMissing": "the subscribed tracks that do not fit within the node's limits have changed; {tracks}",
     "mediaBlocked": "signaling works, but no media connection has worked for 12 s; see `media.is_blocked`; {}",
+    "problem": "a negotiation of a peer-to-peer call has failed; {peer, message}",
     "eventsDropped": "the reader was too slow; {count}",
 }
 """Events that the client generates itself, with descriptions."""

@@ -24,6 +24,9 @@ class SignalingClient(Protocol):
     def url(self) -> str: ...
 
     @property
+    def state(self) -> str: ...
+
+    @property
     def rtt_seconds(self) -> float | None: ...
 
     @property

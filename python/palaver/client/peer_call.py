@@ -1,36 +1,37 @@
-"""Peer-to-peer call with one other participant."""
+"""Peer-to-peer call with one other participant: its tracks, its connection and its descriptions."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+import logging
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from time import monotonic
-from typing import Any
+from typing import Any, TypeVar
 
-from aiortc import MediaStreamTrack, RTCPeerConnection, RTCRtpTransceiver
+from aiortc import MediaStreamTrack, RTCPeerConnection, RTCRtpTransceiver, RTCSessionDescription
 from msgspec import Struct
+from msgspec.structs import replace
 
 from palaver.client.blocked_watch import BLOCKED_SECONDS
 from palaver.client.errors import ClientError, MediaEnded
+from palaver.client.events import Event
 from palaver.client.media_context import MediaContext
+from palaver.client.offer_inbox import TRANSPORT
 from palaver.client.subscription import BACKLOG
 from palaver.client.transport import is_alive, new_connection
-from palaver.rtc import (
-    CODECS,
-    FanOut,
-    SenderTrack,
-    add_candidates,
-    apply_description,
-    close_connection,
-    received_packets,
-)
+from palaver.rtc import CODECS, FanOut, SenderTrack, apply_description, close_connection, received_packets
+from palaver.rtc.connection import add_candidate, mline_of
 from palaver.rtc.timeline import Media
-from palaver.sdp import Description, NegotiatedSections, Offer, complete_answer, reject_all
+from palaver.sdp import Description, NegotiatedSections, NoUsableMedia, Offer, complete_answer, reject_all
+from palaver.sdp.own_offers import complete_offer, translate_answer
+from palaver.sdp.text import ParsedSdp
 from palaver.timeouts import timeout_after
 
-_SOURCES_BY_SECTION = {"audio": ("microphone", "screenAudio"), "video": ("camera", "screen")}
-"""Track sources assumed for a peer's first and second media section of each kind (audio, video)."""
+T = TypeVar("T")
+
+_SOURCES = {"audio": ("microphone", "screenAudio"), "video": ("camera", "screen")}
+"""Track sources of each kind: that of an ordinary media section, and that of one with `a=content:slides` (RFC 4796)."""
 MAX_EARLY_CANDIDATES = 64
 """Maximum number of remote ICE candidates that are buffered until the remote description is set."""
 SILENT_SECONDS = 30.0
@@ -39,6 +40,8 @@ before its page can mute, so the connection must be gone by the time that counts
 EXPIRED_SECONDS = 20.0
 """Silence after which a closed connection has expired, and was not hung up, in seconds. aioice may give up before 30 s."""
 SILENCE_CHECK_SECONDS = 1.0
+
+_log = logging.getLogger(__name__)
 
 
 class _Candidate(Struct, frozen=True):
@@ -58,6 +61,14 @@ class _SentTrack(Struct):
     track: MediaStreamTrack
     outlet: SenderTrack | None = None
     """Track of the RTP sender that carries the local track. None until a sender of its kind is free."""
+    is_declined: bool = False
+    """Whether the peer has refused a section for the track. The track then causes no further offer."""
+
+
+class _LocalOffer(Struct, frozen=True):
+    sdp: str
+    engine_sdp: str
+    """The offer as aiortc has it, which may have other sections than the peer knows."""
 
 
 class _PermissionGatedTrack(SenderTrack):
@@ -76,76 +87,141 @@ class PeerCall:
 
     def __init__(self, media: MediaContext, peer: str, drop: Callable[[PeerCall], Awaitable[None]]) -> None:
         self.peer = peer
+        self.transport = TRANSPORT
+        """Transport id of the connection, which the peer chooses if it calls."""
         self.tracks: list[MediaStreamTrack] = []
         """Remote tracks, which end (MediaStreamError) when the call does."""
         self.on_track: Callable[[MediaStreamTrack], None] = lambda track: None
         self.on_state: Callable[[str], None] = lambda state: None
         self.ended = asyncio.Event()
-        self.lock = asyncio.Lock()
-        self.has_yielded = False
-        """Whether both sides sent an offer at once (glare) and the peer's offer won, so that this side must answer it."""
-        self.has_peer_offered = False
-        """Whether the peer has sent an offer since this call began."""
-        self._media = media
-        self._on_close = drop
-        self.on_replaced = drop
-        """Function that `PeerCalls` sets to offer the connection that has replaced a silent one."""
-        self._is_suspended = False
+        self.on_change: Callable[[], None] = lambda: None
+        """Function that `PeerNegotiator` sets to learn of new tracks and states."""
         self.generation = 0
         """Sequence number of the last SDP offer from either side, by which stale offers and answers are detected."""
+        self._media = media
+        self._on_close = drop
+        self._is_suspended = False
         self._sent: list[_SentTrack] = []
-        self._candidate_sections = frozenset({0})
         self._early_candidates: list[_Candidate] = []
+        self._problem = ""
+        """Cause of the last failure, until a negotiation or a connection succeeds."""
+        self._is_refused = False
+        """Whether either side has refused the last negotiation."""
+        self._needs_all_transports = False
+        """Whether the peer has used other transports than that of the first section, which BUNDLE would have removed."""
         self._state_changed = asyncio.Event()
+        self._announced_state = "new"
+        """State that `on_state` has got last."""
         self._reported = ""
         """Outcome that the node has been told last: "connected", "failed" or an empty string."""
         self._failure_timer: asyncio.TimerHandle | None = None
         self._open_connection()
+
+    def _open_connection(self) -> None:
+        self._pc = new_connection(self._media.client, "peer")
+        self.has_expired = False
+        """Whether the connection was closed because of silence, and waits for its replacement."""
+        self._offer: _LocalOffer | None = None
+        """Local offer that has no answer yet."""
+        self._is_offer_due = False
+        """Whether the program has added a track after a refusal, which is a reason for another attempt."""
+        self._local_sdp = ""
+        """Local description of the last finished negotiation, as the peer has got it."""
+        self._is_bundled = True
+        self._peer_identity: tuple[str, ...] = ()
+        self._negotiated = NegotiatedSections()
+        self._candidate_mids: dict[int, str] = {}
+        """Mid of the transport that a trickled candidate is for, by the index of the candidate's section."""
+        self._own_transceivers: set[RTCRtpTransceiver] = set()
+        self._screen_mids: set[str] = set()
+        self._reserved_mids: set[str] = set()
+        """Mids of the sections that the peer has offered for a screen, or only for sending."""
+        self._incoming: dict[MediaStreamTrack, FanOut] = {}
+        self._heard_at: float | None = None
+        """Monotonic time at which a new packet of the peer was last noticed. None until the connection has worked."""
+        for sent in self._sent:
+            sent.is_declined = False
+        self._watch_connection(self._pc)
 
     @property
     def state(self) -> str:
         """State of the call: new, connecting, connected, failed or closed."""
         if self.ended.is_set():
             return "closed"
-        return "connecting" if self._has_expired else str(self._pc.connectionState)
+        state = "connecting" if self.has_expired else str(self._pc.connectionState)
+        return "failed" if self._is_refused and state in ("new", "connecting") else state
 
     @property
     def offering(self) -> bool:
         """Whether the local offer is unanswered."""
-        return str(self._pc.signalingState) == "have-local-offer"
+        return self._offer is not None and not self.ended.is_set()
 
     async def connected(self, seconds: float = 30.0) -> None:
-        """Wait until media can flow. Raise MediaEnded."""
+        """Wait until media can flow. Raise MediaEnded, with the cause if one is known."""
         try:
             async with timeout_after(seconds):
                 while self.state != "connected":
                     if self.state in ("failed", "closed"):
-                        raise MediaEnded(f"the call with {self.peer} is {self.state}")
+                        raise self._failure(f"is {self.state}")
                     self._state_changed.clear()
                     await self._state_changed.wait()
         except TimeoutError:
-            raise MediaEnded(f"the call with {self.peer} did not connect in {seconds:g} s") from None
+            raise self._failure(f"did not connect in {seconds:g} s") from None
 
     def send(self, *tracks: MediaStreamTrack) -> None:
-        """Send tracks, each in a free media section of its kind. A call starts with one audio and one video section."""
+        """Send tracks, each in a media section of its own. If no section is free, the call offers a further one."""
         self._sent += map(_SentTrack, tracks)
+        for sent in self._sent:
+            sent.is_declined = False
         self._attach_tracks()
+        self._is_offer_due |= self._is_refused
+        self.on_change()
 
     def stop_sending(self, track: MediaStreamTrack) -> None:
         for sent in self._sent:
             if sent.track is track:
                 self._detach_track(sent)
         self._sent = [sent for sent in self._sent if sent.track is not track]
+        self._attach_tracks()
 
     async def close(self) -> None:
         """End the call. The caller keeps the sent tracks. The peer's connection closes, too."""
         await self._on_close(self)
 
-    # --- for PeerCalls, which holds the lock ---
+    # --- for PeerCalls and PeerNegotiator, which takes one step at a time ---
 
     @property
     def pc(self) -> RTCPeerConnection:
         return self._pc
+
+    @property
+    def is_negotiated(self) -> bool:
+        """Whether the connection has had an offer and its answer."""
+        return bool(self._peer_identity)
+
+    @property
+    def is_hung_up(self) -> bool:
+        return self._pc.connectionState == "closed" and not self.has_expired
+
+    @property
+    def lacks_section(self) -> bool:
+        """Whether a local track has no media section, and an offer can add one now."""
+        if self.offering:
+            return False
+        if not self.is_negotiated:
+            return self._is_offer_due
+        return self.state == "connected" and any(not sent.is_declined for sent in self._tracks_without_section())
+
+    def report_problem(self, message: str, *, is_refusal: bool = False) -> None:
+        """Emit the event `problem`, once for each cause. After a refusal, the call has failed unless it is connected."""
+        if self.ended.is_set():
+            return
+        is_new, self._problem = message != self._problem, message
+        if is_new:
+            _log.warning("call with %s: %s", self.peer, message)
+            self._media.client.emit(Event("problem", {"peer": self.peer, "message": message}))
+        self._is_refused |= is_refusal and self.state != "connected"
+        self._announce_state()
 
     def set_suspended(self, is_suspended: bool) -> None:
         """Stop or resume sending the local tracks, including later ones."""
@@ -159,40 +235,49 @@ class PeerCall:
 
     async def replace_connection(self) -> None:
         """Replace the RTCPeerConnection by a new one, keeping the call and its local tracks."""
-        if not self.ended.is_set():
-            await self._restart_connection()
+        await self._restart_connection(is_silent=True)
+
+    async def repair_connection(self) -> bool:
+        """Replace the connection if a failed description has left it in the middle of a negotiation. Return whether it did."""
+        is_broken = self._pc.signalingState != "stable" and not self.offering
+        if is_broken:
+            await self.replace_connection()
+        return is_broken
+
+    async def abandon_offer(self) -> None:
+        """Give up the local offer, if there is one. A negotiated connection goes on without the offered tracks."""
+        self._offer = None
+        for sent in self._tracks_without_section():
+            sent.is_declined = True
+        await self.repair_connection()
 
     async def offer(self) -> dict[str, Any]:
-        """Create an offer and return the params for `sdpOffer`. It always has audio and video, so tracks can be added later."""
-        present_kinds = {t.kind for t in self._pc.getTransceivers()}
-        unsent_kinds = [sent.track.kind for sent in self._sent if sent.outlet is None]
-        for kind in [*unsent_kinds, *({"audio", "video"} - present_kinds - set(unsent_kinds))]:
-            self._pc.addTransceiver(SenderTrack(kind), "sendrecv")
-        self._attach_tracks()
-        await self._pc.setLocalDescription(await self._pc.createOffer())
+        """Return the params for `sdpOffer`, with the next generation: of the open offer, or else of a new one."""
+        self._is_refused = self._is_offer_due = False
+        if self._offer is None:
+            self._offer = await (self._create_further_offer() if self.is_negotiated else self._create_first_offer())
         self.generation += 1
-        return {"sdp": self._pc.localDescription.sdp, "generation": self.generation}
+        self._announce_state()
+        return {"sdp": self._offer.sdp, "generation": self.generation}
 
     async def answer(self, sdp: str, generation: int) -> dict[str, Any]:
-        """Apply an offer and return the fields of an sdpAnswer.
+        """Apply an offer in place of any local one, and return the fields of an sdpAnswer. Raise SdpError, or aiortc's errors.
 
         Replace the peer connection if it cannot apply the offer. Unusable media sections are rejected individually.
         """
-        offer = Offer.parse(sdp, CODECS, data=True)
-        self.has_yielded = False
+        offer = Offer.parse(sdp, CODECS, data=True, unbundled=True)
+        unusable = ", ".join(f"{s.kind[:32]}: {s.refusal}" for s in offer.sections if s.refusal and not s.is_stopped)
+        if unusable and not offer.accepted:
+            raise NoUsableMedia(f"no media section is usable ({unusable})")
         self.generation = generation
-        if not offer.accepted:  # the offer has no usable section left
+        if not offer.accepted:  # the peer has stopped all sections
             await self._restart_connection()
             return {"sdp": reject_all(offer), "generation": generation}
-        is_new_connection = self._peer_identity not in ((), offer.transport.identity)
-        if is_new_connection or self._pc.signalingState != "stable" or self._pc.connectionState in ("failed", "closed"):
-            await self._restart_connection()
-        negotiated = self._negotiated.extend(offer)
-        if negotiated is None:
-            await self._restart_connection()
-            negotiated = self._negotiated.extend(offer)
-            assert negotiated is not None, "a new connection accepts any offer"
-        description = negotiated.description(offer)
+        negotiated = await self._prepare_connection(offer)
+        description = replace(negotiated.description(offer), tag=negotiated.tag)
+        self._offer, self._is_refused = None, False
+        self._pc.plan_transports(is_bundled=not offer.unbundled)
+        self._read_sections(sdp, [section.mid for section in offer.sections], is_offer=True)
         await apply_description(self._pc, description, "offer")
         for transceiver in self._active_transceivers():
             if not isinstance(transceiver.sender.track, SenderTrack):
@@ -200,23 +285,47 @@ class PeerCall:
             transceiver.direction = "sendrecv"
         self._attach_tracks()
         await self._pc.setLocalDescription(await self._pc.createAnswer())
-        self._candidate_sections = offer.candidate_sections
-        await self._store_negotiation(negotiated, description)
-        return {"sdp": complete_answer(offer, self._pc.localDescription.sdp), "generation": generation}
+        self._local_sdp = complete_answer(offer, self._pc.localDescription.sdp)
+        self._is_bundled = bool(offer.group)
+        problem = unusable and f"media sections of the peer are not received ({unusable})"
+        await self._store_negotiation(negotiated, description, offer.candidate_sections, problem)
+        return {"sdp": self._local_sdp, "generation": generation}
 
     async def accept(self, sdp: str, generation: int) -> None:
-        """Apply the answer to the last local offer. Ignore answers to older ones."""
-        if generation == self.generation and self.offering:
-            offered = [transceiver.mid or "" for transceiver in self._pc.getTransceivers()]
-            description = Description.parse(sdp, offered)
-            await apply_description(self._pc, description, "answer")
-            await self._store_negotiation(NegotiatedSections.from_description(description), description)
+        """Apply the answer to the last local offer, and ignore answers to older ones. Raise SdpError, or aiortc's errors.
+
+        If the peer has answered with a new connection, only replace the own one, which then needs an offer.
+        """
+        if generation != self.generation or (offer := self._offer) is None:
+            return
+        description, negotiated = translate_answer(sdp, offer.sdp, offer.engine_sdp)
+        if self.is_negotiated:
+            if description.identity != self._peer_identity:
+                return await self.replace_connection()
+            await self._pc.setLocalDescription(RTCSessionDescription(offer.engine_sdp, "offer"))
+        self._read_sections(sdp, negotiated.client_mids, is_offer=False)
+        await apply_description(self._pc, description, "answer")
+        self._offer, self._local_sdp = None, offer.sdp
+        self._is_bundled = "\na=group:BUNDLE " in description.text
+        self._needs_all_transports |= bool(description.unbundled) or description.tag != negotiated.client_mids[0]
+        live = {transceiver.sender.track for transceiver in self._active_transceivers()}
+        declined = [sent for sent in self._sent if sent.outlet is not None and sent.outlet not in live]
+        for sent in declined:
+            sent.is_declined = True
+        self._attach_tracks()
+        kinds = " and ".join(sorted({sent.track.kind for sent in declined if sent.outlet is None}))
+        problem = kinds and f"the peer has rejected a media section for {kinds}, which is therefore not sent"
+        await self._store_negotiation(negotiated, description, {negotiated.client_mids.index(description.tag)}, problem)
 
     async def trickle(self, candidates: Sequence[Mapping[str, Any] | str | None]) -> None:
         self._early_candidates += map(_Candidate.from_wire, candidates)
-        if self._peer_identity and not self.ended.is_set():
+        if self.is_negotiated and self._pc.signalingState != "closed":
             early, self._early_candidates = self._early_candidates, []
-            await add_candidates(self._pc, early, self._negotiated.client_mids, self._candidate_sections)
+            mids = self._negotiated.client_mids
+            for candidate in early:
+                index = mline_of(candidate, mids)
+                if mid := self._negotiated.tag if index is None else self._candidate_mids.get(index):
+                    await add_candidate(self._pc, candidate.candidate, mid)
         del self._early_candidates[:-MAX_EARLY_CANDIDATES]
 
     async def end(self) -> None:
@@ -227,50 +336,119 @@ class PeerCall:
             self._media.check_blocked()
             self._stop_tracks()
             await close_connection(self._pc)
-            self._state_changed.set()
-            self.on_state("closed")
+            self._announce_state()
 
-    # --- internals ---
+    # --- descriptions ---
 
-    def _open_connection(self) -> None:
-        self._pc = pc = new_connection(self._media.client, "peer")
-        self._peer_identity: tuple[str, ...] = ()
-        self._negotiated = NegotiatedSections()
-        self._incoming: dict[MediaStreamTrack, FanOut] = {}
-        self._heard_at: float | None = None
-        """Monotonic time at which a new packet of the peer was last noticed. None until the connection has worked."""
-        self._has_expired = False
-        """Whether the connection was closed because of silence, and waits for its replacement."""
+    async def _create_first_offer(self) -> _LocalOffer:
+        """Create an offer with a section for each track, and at least one for audio and one for video.
 
+        Each section has a transport of its own for a peer without BUNDLE. Until the peer has proved to be one, only the first
+        section uses the STUN and TURN servers.
+        """
+        kinds = [sent.track.kind for sent in self._sent]
+        for kind in [*kinds, *sorted({"audio", "video"} - set(kinds))]:
+            self._add_section(kind)
+            self._pc.plan_transports(is_bundled=False, uses_ice_servers=self._needs_all_transports)
+        self._attach_tracks()
+        await self._pc.setLocalDescription(await self._pc.createOffer())
+        return _LocalOffer(self._pc.localDescription.sdp, self._pc.localDescription.sdp)
+
+    async def _create_further_offer(self) -> _LocalOffer:
+        self._pc.plan_transports(is_bundled=self._is_bundled)
+        for sent in self._sent:
+            if sent.outlet is None and not sent.is_declined:
+                self._add_section(sent.track.kind)
+        self._attach_tracks()
+        sdp = await self._pc.create_further_offer(self._negotiated.client_mids)
+        return _LocalOffer(complete_offer(sdp, self._local_sdp, self._negotiated, is_bundled=self._is_bundled), sdp)
+
+    def _add_section(self, kind: str) -> None:
+        self._own_transceivers.add(self._pc.addTransceiver(SenderTrack(kind), "sendrecv"))
+
+    async def _prepare_connection(self, offer: Offer) -> NegotiatedSections:
+        """Replace the connection if it cannot apply an offer, and return the sections that it has after the offer."""
+        is_new_connection = self._peer_identity not in ((), offer.transport.identity)
+        if is_new_connection or self._pc.signalingState != "stable" or self._pc.connectionState in ("failed", "closed"):
+            await self._restart_connection()
+        negotiated = self._negotiated.extend(offer)
+        if negotiated is None:
+            await self._restart_connection()
+            negotiated = self._negotiated.extend(offer)
+            assert negotiated is not None, "a new connection accepts any offer"
+        return negotiated
+
+    def _read_sections(self, sdp: str, mids: Sequence[str], *, is_offer: bool) -> None:
+        """Note which sections of a remote description have a screen, and in which ones the peer wants no camera or microphone."""
+        text = ParsedSdp.parse(sdp)
+        sections = dict(zip(mids, text.media, strict=True))
+        self._screen_mids = {mid for mid, s in sections.items() if "slides" in ",".join(s.values("content")).split(",")}
+        if is_offer:
+            sending = {mid for mid, s in sections.items() if s.direction(text.attributes) in ("sendonly", "inactive")}
+            self._reserved_mids = self._screen_mids | (set() if self._is_narrowed else sending)
+
+    @property
+    def _is_narrowed(self) -> bool:
+        """Whether the node may have removed this side's directions because of grants. It restores them with the grants."""
+        room = self._media.client.room
+        peer = room.peers.get(self.peer)
+        may_publish = room.grants.get("canPublish", True) and not room.grants.get("canPublishSources")
+        return not may_publish or (peer is not None and not peer.grants.get("canSubscribe", True))
+
+    async def _store_negotiation(
+        self, negotiated: NegotiatedSections, remote: Description, tagged: Collection[int], problem: str
+    ) -> None:
+        """Record a finished negotiation. `tagged` has the indices of the sections whose candidates are for `remote.tag`."""
+        self._negotiated, self._peer_identity = negotiated, remote.identity
+        self._candidate_mids = dict.fromkeys(tagged, negotiated.tag)
+        self._candidate_mids |= {negotiated.client_mids.index(mid): mid for mid in remote.unbundled}
+        if self._failure_timer is None and not self.ended.is_set():
+            self._failure_timer = asyncio.get_running_loop().call_later(BLOCKED_SECONDS, self._report, "failed")
+        if problem:
+            self.report_problem(problem)
+        elif self.state == "connected":
+            self._problem = ""
+        self._media.check_blocked()
+        await self.trickle([])
+
+    # --- the connection ---
+
+    def _watch_connection(self, pc: RTCPeerConnection) -> None:
         def on_state() -> None:
             if pc is self._pc and not self.ended.is_set():
                 if pc.connectionState == "closed":
-                    self._has_expired = self._silent_seconds >= EXPIRED_SECONDS
+                    self.has_expired = self._silent_seconds >= EXPIRED_SECONDS
                 elif pc.connectionState == "connected" and self._heard_at is None:
-                    self._heard_at = monotonic()
+                    self._heard_at, self._is_refused, self._problem = monotonic(), False, ""
                     self._media.spawn(self._close_when_silent(pc), f"watch of the call with {self.peer}")
-                self._state_changed.set()
                 self._media.check_blocked()
-                if self.state in ("connected", "failed"):
-                    self._report(self.state)
-                self.on_state(self.state)
-                if pc.connectionState == "closed":
-                    self._media.spawn(self._on_connection_closed(pc), f"end of the call with {self.peer}")
+                if pc.connectionState in ("connected", "failed"):
+                    self._report(pc.connectionState)
+                self._announce_state()
 
         def on_track(track: MediaStreamTrack) -> None:
             if pc is not self._pc or self.ended.is_set():
                 # The call was closed while a description was being applied.
                 return
-            earlier = sum(other.kind == track.kind for other in self._incoming)
-            source = _SOURCES_BY_SECTION[track.kind][min(earlier, 1)]
-            outlet = _PermissionGatedTrack(track.kind, lambda: self._may_send(source))
+            mid = next(t.mid for t in pc.getTransceivers() if t.receiver.track is track)
+            outlet = _PermissionGatedTrack(track.kind, lambda: self._may_send(track.kind, mid in self._screen_mids))
             self._incoming[track] = FanOut(track, self._media.timeline)
             self._incoming[track].forward_to(frozenset([outlet]))
             self.tracks.append(outlet)
-            self.on_track(outlet)
+            _notify(self.on_track, outlet)
 
         pc.on("connectionstatechange", on_state)
         pc.on("track", on_track)
+
+    def _announce_state(self) -> None:
+        self._state_changed.set()
+        self.on_change()
+        if (state := self.state) != self._announced_state:
+            self._announced_state = state
+            _notify(self.on_state, state)
+
+    def _failure(self, outcome: str) -> MediaEnded:
+        return MediaEnded(f"the call with {self.peer} {outcome}" + (self._problem and f": {self._problem}"))
 
     def _report(self, outcome: str) -> None:
         """Send the outcome of the attempt to connect to the node, for its metrics and health. A success is final."""
@@ -283,17 +461,29 @@ class PeerCall:
             self._reported = outcome
             self._media.spawn(send(), f"report of the call with {self.peer}")
 
-    def _may_send(self, source: str) -> bool:
+    def _may_send(self, kind: str, is_screen: bool) -> bool:
+        """Return whether the peer's mutes and grants allow the media of a section."""
+        room, (device, screen) = self._media.client.room, _SOURCES[kind]
+        shares_screen = room.may_send(self.peer, screen) and room.has_unpaused(self.peer, screen)
+        if not is_screen:
+            # A peer sends its screen in the camera's section, because this client announces no support for more sections.
+            return self._is_allowed(device) or (kind == "video" and shares_screen)
+        # The node reports later mutes of a peer without producers only for its camera and microphone.
+        return shares_screen or (self._is_allowed(screen) and device not in room.peers[self.peer].muted)
+
+    def _is_allowed(self, source: str) -> bool:
         room = self._media.client.room
-        # A peer sends its screen in the camera's section, because this client announces no support for more sections.
-        return room.may_send(self.peer, source) or (source == "camera" and room.has_unpaused(self.peer, "screen"))
+        if not room.may_send(self.peer, source):
+            return False
+        granted = room.peers[self.peer].grants.get("canPublishSources")
+        return not granted or source in granted
 
     @property
     def _silent_seconds(self) -> float:
         return 0.0 if self._heard_at is None else monotonic() - self._heard_at
 
     async def _close_when_silent(self, pc: RTCPeerConnection) -> None:
-        """Close a connection after SILENT_SECONDS without a packet, without waiting for the lock or the node."""
+        """Close a connection after SILENT_SECONDS without a packet, without waiting for the negotiator or the node."""
         packets = received_packets(pc)
         while True:
             await asyncio.sleep(SILENCE_CHECK_SECONDS)
@@ -306,21 +496,19 @@ class PeerCall:
             if packets > earlier:
                 self._heard_at = monotonic()
 
-    async def _on_connection_closed(self, pc: RTCPeerConnection) -> None:
-        """Offer a new connection in place of an expired one, and otherwise end the call, because the peer has hung up."""
-        async with self.lock:
-            if pc is not self._pc:  # an offer of the peer has replaced the connection
-                return
-            if not self._has_expired:
-                return await self.close()
-            await self.replace_connection()
-        await self.on_replaced(self)
-
-    async def _restart_connection(self) -> None:
+    async def _restart_connection(self, *, is_silent: bool = False) -> None:
+        """Replace the connection. With `is_silent`, the peer is not told of the end, which it would take for a hang-up."""
+        if self.ended.is_set():
+            raise MediaEnded(f"the call with {self.peer} is closed")
         old = self._pc
         self._stop_tracks()
         self._open_connection()
+        if is_silent:
+            old.drop_packets()
         await close_connection(old)
+        self._announce_state()
+
+    # --- tracks ---
 
     def _stop_tracks(self) -> None:
         for sent in self._sent:
@@ -331,19 +519,19 @@ class PeerCall:
             track.stop()
         self.tracks = []
 
-    async def _store_negotiation(self, negotiated: NegotiatedSections, remote: Description) -> None:
-        self._negotiated, self._peer_identity = negotiated, remote.identity
-        if self._failure_timer is None and not self.ended.is_set():
-            self._failure_timer = asyncio.get_running_loop().call_later(BLOCKED_SECONDS, self._report, "failed")
-        self._media.check_blocked()
-        await self.trickle([])
-
     def _active_transceivers(self) -> list[RTCRtpTransceiver]:
         return [transceiver for transceiver in self._pc.getTransceivers() if not transceiver.stopped]
 
+    def _tracks_without_section(self) -> list[_SentTrack]:
+        negotiated = {t.sender.track for t in self._active_transceivers() if t.mid is not None}
+        return [sent for sent in self._sent if sent.outlet is None or sent.outlet not in negotiated]
+
     def _attach_tracks(self) -> None:
         """Connect each local track that has no RTP sender yet to an unused sender of its kind."""
-        outlets = [t.sender.track for t in self._active_transceivers() if isinstance(t.sender.track, SenderTrack)]
+        usable = (
+            t for t in self._active_transceivers() if t in self._own_transceivers or t.mid not in self._reserved_mids
+        )
+        outlets = [t.sender.track for t in usable if isinstance(t.sender.track, SenderTrack)]
         for sent in self._sent:
             if sent.outlet not in outlets:
                 self._detach_track(sent)
@@ -365,3 +553,11 @@ class PeerCall:
         if sent.outlet is not None:
             self._media.local_tracks.forget(sent.track, sent.outlet)
             sent.outlet = None
+
+
+def _notify(callback: Callable[[T], None], value: T) -> None:
+    """Call a function of the program. Its exception must not interrupt aiortc in the middle of a description."""
+    try:
+        callback(value)
+    except Exception:
+        _log.exception("a callback of a peer-to-peer call failed")

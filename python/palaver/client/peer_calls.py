@@ -1,29 +1,20 @@
-"""Peer-to-peer calls. Offers, answers and candidates go through the room, media goes directly between the peers.
-
-If both sides send an offer, the peer with the smaller id yields (protocol § 5, sdpOffer). aiortc cannot roll back an offer, so
-the yielding side starts with a new peer connection.
-"""
+"""Peer-to-peer calls of a client. Offers, answers and candidates go through the room, media goes directly between the peers."""
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Sequence
 
 from aiortc import MediaStreamTrack
 
-from palaver.client.errors import MediaEnded, RequestRefused, RequestTimeout, SessionLost
+from palaver.client.errors import MediaEnded
 from palaver.client.events import Event
 from palaver.client.media_context import MediaContext
+from palaver.client.offer_inbox import TRANSPORT as TRANSPORT
+from palaver.client.offer_inbox import OfferInbox
 from palaver.client.peer_call import PeerCall
-
-TRANSPORT = "p2p"
-"""Transport id that both sides use for peer-to-peer calls. Two peers and a transport id identify a connection."""
-
-RESTART_SECONDS = 60.0
-"""Timeout of `iceRestart`, which asks a peer to repeat its offer, in seconds. The node allows five such requests a minute, so a
-sixth may wait for a minute."""
+from palaver.client.peer_negotiator import PeerNegotiator, send_rejection
 
 CallHandler = Callable[[PeerCall], Sequence[MediaStreamTrack]]
 
@@ -31,43 +22,69 @@ _log = logging.getLogger(__name__)
 
 
 class PeerCalls:
+    """Open calls, one for each peer. Starts and ends them, and passes each signaling event to its call's negotiator."""
+
     def __init__(self, media: MediaContext) -> None:
-        self.open: dict[str, PeerCall] = {}
-        """Open calls by peer id."""
         self.is_suspended = False
         """Whether calls send nothing because of an absence. Includes later calls, which programs make without asking."""
         self._media = media
         self._handler: CallHandler | None = None
-        self._generations: dict[str, int] = {}
-        """Sequence number of the last SDP offer in an ended call, by peer id. A new call with the peer continues from it."""
-        self._event_tasks: dict[str, asyncio.Task[None]] = {}
+        self._negotiators: dict[str, PeerNegotiator] = {}
+        """Negotiators of the open calls, by peer id."""
+        self._tasks: dict[PeerCall, asyncio.Task[None]] = {}
+        """Task of each call's negotiator, until the call has ended completely."""
+        self._ended: dict[str, tuple[str, int]] = {}
+        """Transport id and last generation of an ended call, by peer id. A new call with the peer continues from them."""
+        self._waiting_offers: dict[str, list[Event]] = {}
+        self._is_closed = False
         client = media.client
         self._remove_listeners = [
-            client.on("transportOffer", self._on_offer),
-            client.on("transportAnswer", lambda e: self._process_in_order(e, self._apply_answer)),
-            client.on("transportIce", lambda e: self._process_in_order(e, self._apply_candidates)),
-            client.on("transportRestart", lambda e: self._process_in_order(e, self._repeat_offer)),
-            client.on("peerLeft", self._on_peer_left),
+            *(client.on(name, self._pass_on) for name in ("transportAnswer", "transportIce", "transportRejected")),
+            *(client.on(name, self._wake_all) for name in ("reconnecting", "peerSuspended", "peerResumed")),
+            client.on("transportRestart", self._on_restart),
+            client.on("peerLeft", lambda event: self._forget(event["peer"])),
             client.on("resumed", self._on_resumed),
-            client.on("rejoined", lambda e: self._end_all_calls()),
+            client.on("rejoined", self._on_rejoined),
         ]
 
+    @property
+    def open(self) -> dict[str, PeerCall]:
+        """Open calls by peer id."""
+        return {peer: negotiator.call for peer, negotiator in self._negotiators.items()}
+
+    def use_inbox(self, inbox: OfferInbox) -> None:
+        """Take the peers' offers from the client's inbox. For Client only."""
+        self._waiting_offers, inbox.on_offer = inbox.events, self._take_offer
+
     def answer(self, answering: CallHandler | None) -> None:
-        """Accept incoming calls from now on. `answering` receives each new call and returns the tracks to send."""
+        """Accept incoming calls, including those that wait. `answering` receives each new call and returns the tracks to send."""
         self._handler = answering
+        for peer in self._waiting_offers:
+            asyncio.get_running_loop().call_soon(self._take_offer, peer)
 
     async def call(self, peer: str, tracks: Sequence[MediaStreamTrack] = ()) -> PeerCall:
         """Call a peer in the room. If the peer calls at the same moment, the two calls become one."""
-        if peer not in self._media.client.room.peers:
-            raise MediaEnded(f"there is no peer {peer} in the room")
-        call = self._new_call(peer)
-        call.send(*tracks)
+        call = self.start(peer, tracks)
         try:
-            await self._send_offer(call)
+            await self._negotiators[peer].wait_for_first_offer()
         except BaseException:
             await self._end_call(call)
             raise
         return call
+
+    def start(self, peer: str, tracks: Sequence[MediaStreamTrack] = ()) -> PeerCall:
+        """Call a peer without waiting. Unlike with `call`, an offer that the node refuses is a `problem`, and is repeated."""
+        if self._is_closed or peer not in self._media.client.room.peers:
+            raise MediaEnded(f"there is no peer {peer} in the room")
+        if (earlier := self._negotiators.get(peer)) is not None:
+            if earlier.call.state not in ("failed", "closed"):
+                raise MediaEnded(f"there is already a call with {peer}")
+            self._end_soon(earlier.call)
+        negotiator = self._open_call(peer)
+        negotiator.call.send(*tracks)
+        negotiator.start_call()
+        self._take_offer(peer)  # after the own offer, whose reply shows whether the peer's is still open
+        return negotiator.call
 
     def set_suspended(self, is_suspended: bool) -> None:
         """Stop or resume sending in all calls."""
@@ -76,144 +93,94 @@ class PeerCalls:
             call.set_suspended(self.is_suspended)
 
     async def close(self) -> None:
+        self._is_closed = True
         for remove in self._remove_listeners:
             remove()
-        tasks = list(self._event_tasks.values())
-        for task in tasks:
-            task.cancel()
+        tasks = set(self._tasks.values())
+        await asyncio.gather(*map(self._end_call, list(self._tasks)))
         if tasks:
             await asyncio.wait(tasks)
-        await asyncio.gather(*(self._end_call(call) for call in list(self.open.values())))
 
-    # --- internals ---
+    # --- start and end of a call ---
 
-    def _new_call(self, peer: str) -> PeerCall:
-        if peer in self.open:
-            raise MediaEnded(f"there is already a call with {peer}")
-        self.open[peer] = call = PeerCall(self._media, peer, self._end_call)
-        call.on_replaced = self._offer_until_sent
+    def _open_call(self, peer: str) -> PeerNegotiator:
+        call = PeerCall(self._media, peer, self._end_call)
         if self.is_suspended:
             _log.warning("a new call sends no media after an absence, until `resume_sending` is called")
         call.set_suspended(self.is_suspended)
-        call.generation = self._generations.pop(peer, 0)
-        return call
+        call.transport, call.generation = self._ended.pop(peer, (TRANSPORT, 0))
+        self._negotiators[peer] = negotiator = PeerNegotiator(self._media, call)
+        self._tasks[call] = asyncio.create_task(negotiator.run(), name=f"negotiation with {peer}")
+        return negotiator
+
+    def _accept_call(self, peer: str) -> PeerNegotiator | None:
+        """Open a call with the tracks of the program's handler. Return None if there is no handler, or if it fails."""
+        if self._handler is None or self._is_closed or peer not in self._media.client.room.peers:
+            return None
+        negotiator = self._open_call(peer)
+        try:
+            negotiator.call.send(*self._handler(negotiator.call))
+        except Exception as error:
+            _log.exception("the handler of calls failed")
+            cause = f"the program that answers calls has failed with {type(error).__name__}"
+            negotiator.call.report_problem(cause, is_refusal=True)
+            self._end_soon(negotiator.call)
+            for offer in self._waiting_offers.pop(peer, [])[:1]:
+                self._media.spawn(send_rejection(self._media, offer, cause), f"refusal of the call of {peer}")
+            return None
+        return negotiator
+
+    def _remove(self, call: PeerCall) -> None:
+        if (negotiator := self._negotiators.get(call.peer)) is not None and negotiator.call is call:
+            del self._negotiators[call.peer]
+            if call.peer in self._media.client.room.peers:
+                self._ended[call.peer] = call.transport, call.generation
+
+    def _end_soon(self, call: PeerCall) -> None:
+        """End a call in the background. A new call with its peer can start at once."""
+        self._remove(call)
+        self._media.spawn(self._end_call(call), f"end of the call with {call.peer}")
 
     async def _end_call(self, call: PeerCall) -> None:
-        if self.open.get(call.peer) is call:
-            del self.open[call.peer]
-            if call.peer in self._media.client.room.peers:
-                self._generations[call.peer] = call.generation
-        await call.end()
+        self._remove(call)
+        try:
+            await call.end()
+        finally:  # only now, because a cancellation during the gathering of candidates would leak sockets
+            task = self._tasks.pop(call, None)
+            if task is not None and task is not asyncio.current_task():
+                task.cancel()
 
-    async def _send_offer(self, call: PeerCall) -> None:
-        async with call.lock:
-            while not call.ended.is_set():
-                sdp = await call.offer()
-                try:
-                    await self._media.client.call("sdpOffer", transport=TRANSPORT, direction="p2p", to=call.peer, **sdp)
-                    return
-                except RequestRefused as error:
-                    if error.reason == "stale_generation":
-                        # The node knows a higher generation, from an earlier call or from the peer's offer.
-                        call.generation = error.data["generation"]
-                        continue
-                    if error.reason != "conflict":
-                        raise
-                    call.has_yielded = True  # the peer's offer has precedence
-                    if not call.has_peer_offered:
-                        # The peer's offer preceded this call, which has therefore missed it.
-                        self._media.spawn(self._request_offer(call.peer), f"call of {call.peer}")
-                    return
+    def _forget(self, peer: str) -> None:
+        if peer in self._negotiators:
+            self._end_soon(self._negotiators[peer].call)
+        self._ended.pop(peer, None)
 
-    async def _offer_until_sent(self, call: PeerCall) -> None:
-        """Offer the connection that replaces a silent one, however long the client has no socket."""
-        with suppress(SessionLost):  # the call ends with the session
-            while call.pc.remoteDescription is None:
-                with suppress(RequestTimeout):
-                    return await self._send_offer(call)
+    # --- events ---
 
-    async def _request_offer(self, peer: str) -> None:
-        """Ask a peer, with `iceRestart`, to repeat an SDP offer that arrived before this side's call existed."""
-        await self._media.client.call("iceRestart", seconds=RESTART_SECONDS, transport=TRANSPORT, to=peer)
+    def _take_offer(self, peer: str) -> None:
+        if peer in self._waiting_offers and (negotiator := self._negotiators.get(peer) or self._accept_call(peer)):
+            for event in self._waiting_offers.pop(peer, ()):
+                negotiator.put(event)
 
-    def _on_offer(self, event: Event) -> None:
-        call = self.open.get(event["from"])
-        if call is not None and event["transport"] == TRANSPORT:
-            call.has_peer_offered = True
-        self._process_in_order(event, self._apply_offer)
+    def _pass_on(self, event: Event) -> None:
+        if (negotiator := self._negotiators.get(event.get("from", ""))) is not None:
+            negotiator.put(event)
 
-    def _process_in_order(self, event: Event, handle: Callable[[Event], Awaitable[None]]) -> None:
-        """Run `handle` for a peer's signaling event, after the handlers of that peer's earlier events have finished."""
-        if event["transport"] != TRANSPORT:
-            return
+    def _on_restart(self, event: Event) -> None:
+        """Pass on a request for an offer. Without a call, the open offer of an ended one keeps the peer from calling."""
         peer = event["from"]
-        previous = self._event_tasks.get(peer)
+        if peer not in self._negotiators and peer in self._ended and event["transport"] == self._ended[peer][0]:
+            self._accept_call(peer)
+        self._pass_on(event)
 
-        async def process() -> None:
-            if previous is not None:
-                await asyncio.wait([previous])
-            try:
-                await handle(event)
-            except Exception as error:
-                _log.warning("%s of %s failed: %r", event.name, peer, error)
-            finally:
-                if self._event_tasks.get(peer) is task:
-                    del self._event_tasks[peer]
-
-        task = asyncio.create_task(process(), name=f"{event.name} of {peer}")
-        self._event_tasks[peer] = task
-
-    async def _apply_offer(self, event: Event) -> None:
-        call = self.open.get(event["from"])
-        if call is None:
-            if self._handler is None:
-                _log.info("no handler is registered for the call of %s", event["from"])
-                return
-            call = self._new_call(event["from"])
-            call.send(*self._handler(call))
-        async with call.lock:
-            if call.ended.is_set():  # The call ended meanwhile, so the offer starts a new one.
-                return await self._apply_offer(event)
-            if call.offering and not call.has_yielded and self._media.client.room.you.id > call.peer:
-                return  # both sides sent an offer, and the local one has precedence
-            answer = await call.answer(event["sdp"], event["generation"])
-            await self._media.client.call("sdpAnswer", transport=TRANSPORT, to=call.peer, **answer)
-
-    async def _apply_answer(self, event: Event) -> None:
-        call = self.open.get(event["from"])
-        if call is not None:
-            async with call.lock:
-                await call.accept(event["sdp"], event["generation"])
-
-    async def _apply_candidates(self, event: Event) -> None:
-        call = self.open.get(event["from"])
-        if call is not None:
-            await call.trickle(event.get("candidates", []))
-
-    async def _repeat_offer(self, event: Event) -> None:
-        """Repeat the local offer for a peer that called at the same time and has missed it."""
-        call = self.open.get(event["from"])
-        if call is not None and call.offering:
-            await self._send_offer(call)
+    def _wake_all(self, event: Event) -> None:
+        for negotiator in self._negotiators.values():
+            negotiator.wake()
 
     def _on_resumed(self, event: Event) -> None:
-        for call in self.open.values():
-            self._media.spawn(self._reconnect_if_dead(call), f"check of the call with {call.peer}")
+        for negotiator in self._negotiators.values():
+            negotiator.put(event)
 
-    async def _reconnect_if_dead(self, call: PeerCall) -> None:
-        """Replace a call's connection and offer again, if the connection fails its check after the session has resumed."""
-        if not await call.is_alive():
-            async with call.lock:
-                await call.replace_connection()
-            await self._offer_until_sent(call)
-
-    def _on_peer_left(self, event: Event) -> None:
-        self._generations.pop(event["peer"], None)
-        call = self.open.get(event["peer"])
-        if call is not None:
-            self._media.spawn(self._end_call(call), f"end of the call with {call.peer}")
-
-    def _end_all_calls(self) -> None:
-        self._generations.clear()
-        for call in list(self.open.values()):
-            self._media.spawn(self._end_call(call), f"end of the call with {call.peer}")
+    def _on_rejoined(self, event: Event) -> None:
+        for peer in [*self._negotiators, *self._ended]:
+            self._forget(peer)

@@ -24,13 +24,14 @@ from palaver.rtc import (
     peer_connection,
     reaches_peer,
 )
+from palaver.rtc.connection import PeerConnection
 from palaver.sdp import Description, SdpError
 
 CHECK_SECONDS = 0.75
 """Minimum timeout of an ICE connectivity check, in seconds. Allows for one STUN retransmission, which is sent after 0.5 s."""
 
 
-def new_connection(client: SignalingClient, route: Route = "direct") -> RTCPeerConnection:
+def new_connection(client: SignalingClient, route: Route = "direct") -> PeerConnection:
     """Create a peer connection with the room's ICE servers and the client's addresses.
 
     By default, all addresses of the host are used, and loopback if the node's URL is a loopback address.

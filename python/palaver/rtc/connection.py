@@ -16,6 +16,7 @@ from aioice import stun
 from aiortc import (
     RTCBundlePolicy,
     RTCConfiguration,
+    RTCDtlsTransport,
     RTCIceCandidate,
     RTCIceServer,
     RTCPeerConnection,
@@ -29,6 +30,7 @@ from msgspec import Struct
 from palaver.rtc import workarounds as workarounds  # imported to patch aiortc
 from palaver.rtc.addresses import gather_on
 from palaver.rtc.encoded import keep_encoded, with_encoded_only_codecs
+from palaver.rtc.further_offer import Formats, correct_offer
 from palaver.sdp.codecs import Codec
 from palaver.sdp.description import Description
 from palaver.settings.addresses import can_bind
@@ -109,7 +111,7 @@ class _ReportingTaskFactory:
 # --- peer connections ---
 
 
-class _PeerConnection(RTCPeerConnection):
+class PeerConnection(RTCPeerConnection):
     """Peer connection that gathers candidates on chosen addresses and can be closed at any time.
 
     aiortc establishes connections in background tasks. Without this class, such a task would continue after `close`, and start
@@ -118,10 +120,48 @@ class _PeerConnection(RTCPeerConnection):
 
     def __init__(self, configuration: RTCConfiguration, addresses: tuple[str, ...], decode: bool) -> None:
         super().__init__(configuration)
+        self._configuration = configuration
+        self._ice_servers = configuration.iceServers
         self._local_addresses = addresses
         self._decode = decode
         self._connecting: set[Task] = set()
         self._gathering = asyncio.Lock()
+
+    @property
+    def connectionState(self) -> str:  # noqa: N802
+        """State of the negotiated transports. aiortc also counts that of a section which is only being offered."""
+        state = super().connectionState
+        if state == "connecting" and {transport.state for transport in _negotiated_transports(self)} == {"connected"}:
+            return "connected"
+        return state
+
+    def plan_transports(self, *, is_bundled: bool, uses_ice_servers: bool = True) -> None:
+        """Decide whether sections that are added from now on share the first transport, and what their own ones gather."""
+        self._configuration.bundlePolicy = RTCBundlePolicy.MAX_BUNDLE if is_bundled else RTCBundlePolicy.MAX_COMPAT
+        self._configuration.iceServers = self._ice_servers if uses_ice_servers else []
+
+    async def create_further_offer(self, used_mids: Collection[str]) -> str:
+        """Return an offer with all candidates for a negotiated connection. New sections get none of `used_mids`.
+
+        aiortc cannot roll an offer back, so the caller sets this one as the local description only when its answer has arrived.
+        Until then, the connection can accept an offer of the peer.
+        """
+        transceivers = self.getTransceivers()
+        async with self._gathering:
+            with gather_on(self._local_addresses):
+                new = {t.receiver.transport.transport for t in transceivers if t.mid is None and not t.stopped}
+                await asyncio.gather(*(transport.iceGatherer.gather() for transport in new))
+        negotiated = {t: Formats.of(t) for t in transceivers if t.mid is not None and not t.stopped}
+        return correct_offer((await self.createOffer()).sdp, transceivers, negotiated, used_mids)
+
+    def drop_packets(self) -> None:
+        """Send no more media or DTLS, so that the peer gets no alert when this connection closes."""
+
+        async def drop(data: bytes) -> None:
+            pass
+
+        for transport in _negotiated_transports(self):
+            transport.transport._send = drop
 
     def addTransceiver(self, *arguments: Any, **options: Any) -> RTCRtpTransceiver:  # noqa: N802
         transceiver = super().addTransceiver(*arguments, **options)
@@ -144,6 +184,10 @@ class _PeerConnection(RTCPeerConnection):
 
     async def setRemoteDescription(self, sessionDescription: RTCSessionDescription) -> None:  # noqa: N802
         is_answer = sessionDescription.type == "answer"
+        for transceiver in self.getTransceivers():
+            if transceiver.mid is None:  # of a further offer that was given up
+                transceiver._set_mline_index(None)  # type: ignore[arg-type]  # its initial value
+                transceiver._offerDirection = "inactive"
         with watch_tasks(self._on_task_start), with_encoded_only_codecs(is_answer and not self._decode):
             await super().setRemoteDescription(sessionDescription)
 
@@ -173,7 +217,7 @@ class _PeerConnection(RTCPeerConnection):
 
 def peer_connection(
     ice_servers: Iterable[IceServer] = (), addresses: Sequence[str] = (), *, decode: bool = True
-) -> RTCPeerConnection:
+) -> PeerConnection:
     """Create an aiortc peer connection with the given STUN and TURN servers, and without aiortc's default public one.
 
     `addresses` are the local IP addresses for candidates; empty: all addresses of the host except loopback. All media use one
@@ -183,7 +227,7 @@ def peer_connection(
     servers = [RTCIceServer(s.urls, username=s.username, credential=s.credential) for s in ice_servers]
     # With iceServers=None, aiortc uses a public STUN server.
     configuration = RTCConfiguration(iceServers=servers, bundlePolicy=RTCBundlePolicy.MAX_BUNDLE)
-    return _PeerConnection(configuration, tuple(addresses), decode)
+    return PeerConnection(configuration, tuple(addresses), decode)
 
 
 async def close_connection(pc: RTCPeerConnection) -> None:
@@ -246,11 +290,17 @@ def received_packets(pc: RTCPeerConnection) -> int:
 
 
 def _ice_connection(pc: RTCPeerConnection) -> Any:
-    """Return the aioice connection of a peer connection, or None if there is none. All media sections share it."""
-    transports = [transceiver.receiver.transport for transceiver in pc.getTransceivers()]
-    if pc.sctp is not None:
-        transports.append(pc.sctp.transport)
+    """Return the aioice connection of a peer connection, or None if there is none. Without BUNDLE, it is the first one."""
+    transports = [
+        *_negotiated_transports(pc),
+        *(transceiver.receiver.transport for transceiver in pc.getTransceivers()),
+    ]
     return next((dtls.transport._connection for dtls in transports if dtls is not None), None)
+
+
+def _negotiated_transports(pc: RTCPeerConnection) -> list[RTCDtlsTransport]:
+    transports = [t.receiver.transport for t in pc.getTransceivers() if t.mid is not None and not t.stopped]
+    return transports if pc.sctp is None else [*transports, pc.sctp.transport]
 
 
 # --- remote descriptions and candidates ---
@@ -302,7 +352,10 @@ async def apply_description(pc: RTCPeerConnection, description: Description, kin
     """
     await pc.setRemoteDescription(RTCSessionDescription(description.text, kind))
     for line in description.candidates:
-        await _add_candidate(pc, line)
+        await add_candidate(pc, line, description.tag)
+    for mid, transport in description.unbundled.items():
+        for line in transport.candidates:
+            await add_candidate(pc, line, mid)
 
 
 async def add_candidates(
@@ -316,14 +369,15 @@ async def add_candidates(
     used = 0
     for candidate in candidates:
         if mline_of(candidate, mids) in (None, *sections):
-            used += await _add_candidate(pc, candidate.candidate)
+            used += await add_candidate(pc, candidate.candidate)
     return used
 
 
-async def _add_candidate(pc: RTCPeerConnection, text: str) -> bool:
+async def add_candidate(pc: RTCPeerConnection, text: str, mid: str = "") -> bool:
+    """Add a candidate to the transport of a section, by default the first one. Return whether the candidate is usable."""
     candidate = parse_candidate(text)
     if candidate is None:
         return False
-    candidate.sdpMLineIndex = 0
+    candidate.sdpMid, candidate.sdpMLineIndex = (mid, None) if mid else (None, 0)
     await pc.addIceCandidate(candidate)
     return True

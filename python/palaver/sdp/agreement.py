@@ -86,25 +86,31 @@ class NegotiatedSections(Struct, frozen=True):
 
     def description(self, offer: Offer | TranslatedOffer, *, simulcast: bool = False) -> Description:
         """Return a client's offer in the engine's order of sections. `simulcast` is for `TranslatedOffer.of`."""
+        unbundled = offer.unbundled if isinstance(offer, Offer) else {}
         if isinstance(offer, Offer):
             offer = TranslatedOffer.of(offer, simulcast=simulcast)
-        transport = join_lines([*offer.transport.identity, offer.transport.setup])
+        shared = join_lines([*offer.transport.identity, offer.transport.setup])
+        own = {mid: join_lines([*transport.identity, transport.setup]) for mid, transport in unbundled.items()}
         accepted = {
-            s.mid: f"\r\nm={s.kind} 9 {s.formats}\r\nc=IN IP4 0.0.0.0\r\na=mid:{s.mid}{transport}{s.body}"
+            s.mid: f"\r\nm={s.kind} 9 {s.formats}\r\nc=IN IP4 0.0.0.0\r\na=mid:{s.mid}{own.get(s.mid, shared)}{s.body}"
             for s in offer.accepted
         }
         # The native engine requires the group in the order of its sections, where a recycled m-line comes last.
         mids = [self.tag, *(s.mid for s in self.engine if s.mid in accepted and s.mid != self.tag)]
-        texts = [
-            accepted.get(s.mid) or join_lines([f"m={s.kind} 0 {PROTOCOL} 0", f"a=mid:{s.mid}", "a=inactive"])
-            for s in self.engine
-        ]
+        group = [] if unbundled else [f"a=group:BUNDLE {' '.join(mids)}"]
+        texts = [accepted.get(s.mid) or stopped_section(s.kind, s.mid) for s in self.engine]
         return Description(
-            text=sdp_text([*PLAIN_SESSION, f"a=group:BUNDLE {' '.join(mids)}", *offer.session_lines], texts),
+            text=sdp_text([*PLAIN_SESSION, *group, *offer.session_lines], texts),
             sections=tuple(Section(s.mid, s.kind, s.direction, s.line) for s in offer.accepted),
             candidates=offer.transport.candidates,
             identity=offer.transport.identity,
+            unbundled=unbundled,
         )
+
+
+def stopped_section(kind: str, mid: str) -> str:
+    """Return the text with which the media engine keeps the place of a section that has ended."""
+    return join_lines([f"m={kind} 0 {PROTOCOL} 0", f"a=mid:{mid}", "a=inactive"])
 
 
 class Obstacle(Struct, frozen=True):

@@ -6,7 +6,7 @@ aiortc may fail with any exception after it has already changed the peer connect
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from itertools import zip_longest
 
 from msgspec import Struct
@@ -37,13 +37,19 @@ class Description(Struct, frozen=True):
     """ICE candidates of the first section that has any, as SDP lines."""
     identity: tuple[str, ...]
     """ICE credentials and certificate fingerprints. If they change, the peer has created a new connection."""
+    tag: str = ""
+    """Mid of the section that `candidates` belong to. Empty if all sections of the connection always share one transport."""
+    unbundled: Mapping[str, TransportAttributes] = {}
+    """Transports of the sections other than `tag`, by mid, if there is no BUNDLE group."""
 
     @staticmethod
-    def parse(sdp: str, offered: Sequence[str] = (), *, max_sections: int = MAX_SECTIONS) -> Description:
+    def parse(
+        sdp: str, offered: Sequence[str] = (), *, unbundled: bool = False, max_sections: int = MAX_SECTIONS
+    ) -> Description:
         """Parse and validate an SDP.
 
         Raise SdpError. `offered` contains the mids of the offer if this is an answer. An answer may omit the mids and
-        the DTLS role, which is then "passive" (RFC 4145 § 4.1).
+        the DTLS role, which is then "passive" (RFC 4145 § 4.1). `unbundled` allows several transports without BUNDLE.
         """
         text = ParsedSdp.parse(sdp, max_sections)
         session = [*text.session]
@@ -57,11 +63,9 @@ class Description(Struct, frozen=True):
                 _check_candidates(sdp, media)
             sections.append(section)
             texts[section.mid] = _engine_text(media, section)
-        members = _bundled_sections(text, sections)
-        role = "passive" if offered else ""
-        shared = transport(text.attributes, members, setup=role) if members else TransportAttributes()
-        if shared.missing_attribute is not None:
-            raise SdpError(f"the media section has no a={shared.missing_attribute}", members[0].line)
+        transports = _transports(text, sections, "passive" if offered else "", allows_several=unbundled)
+        tag = next(iter(transports), "")
+        shared = transports.pop(tag, TransportAttributes())
         if offered and shared.setup:  # for sections without a DTLS role
             session.append(shared.setup)
         return Description(
@@ -69,6 +73,8 @@ class Description(Struct, frozen=True):
             sections=tuple(sections),
             candidates=shared.candidates,
             identity=shared.identity,
+            tag=tag if unbundled else "",
+            unbundled=transports,
         )
 
 
@@ -100,14 +106,24 @@ def _engine_text(media: ParsedMediaSection, section: Section) -> str:
     return media.text + ("" if media.mid else f"\r\na=mid:{section.mid}")
 
 
-def _bundled_sections(text: ParsedSdp, sections: list[Section]) -> list[ParsedMediaSection]:
-    """Return the media sections that are not stopped. Raise SdpError if they do not share one transport (BUNDLE)."""
+def _transports(
+    text: ParsedSdp, sections: list[Section], role: str, *, allows_several: bool
+) -> dict[str, TransportAttributes]:
+    """Return the transports of the media sections that are not stopped, by the mid of their first section.
+
+    `role` is the default DTLS role. Raise SdpError if a transport is incomplete, or if there are too many.
+    """
     live = {s.mid: m for s, m in zip(sections, text.media, strict=True) if not m.is_stopped}
-    transports = groups(text.attributes, live)
-    if len(transports) > 1:
-        first, *others = transports
-        if not first.is_bundle:
-            raise SdpError("several media sections need a=group:BUNDLE (RFC 9143)")
+    found = groups(text.attributes, live)
+    if len(found) > 1 and found[0].is_bundle:
         line = next(n for n, line in enumerate(text.session, 1) if line.startswith("a=group:BUNDLE"))
-        raise SdpError(f"section {others[0].mids[0]!r} is not in the BUNDLE group", line)
-    return list(live.values())
+        raise SdpError(f"section {found[1].mids[0]!r} is not in the BUNDLE group", line)
+    if len(found) > 1 and not allows_several:
+        raise SdpError("several media sections need a=group:BUNDLE (RFC 9143)")
+    transports = {}
+    for group in found:
+        members = [media for mid, media in live.items() if mid in group.mids]
+        transports[group.mids[0]] = attributes = transport(text.attributes, members, setup=role)
+        if attributes.missing_attribute is not None:
+            raise SdpError(f"the media section has no a={attributes.missing_attribute}", members[0].line)
+    return transports

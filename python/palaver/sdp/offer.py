@@ -1,12 +1,12 @@
 """Offer of a client, with its media sections divided into supported and rejected ones.
 
 Each unsupported section is rejected separately (RFC 3264 § 6, RFC 8829 § 5.3.1). The accepted sections share one transport: the
-BUNDLE group with the most supported sections, or a single section.
+BUNDLE group with the most supported sections, or a single section. In a peer-to-peer call without BUNDLE, each has its own.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -59,6 +59,8 @@ class Offer(Struct, frozen=True):
     group: tuple[str, ...]
     """Mids of the BUNDLE group with the accepted sections, including rejected members. Empty if there is no group."""
     transport: TransportAttributes
+    unbundled: Mapping[str, TransportAttributes] = {}
+    """Transports of the accepted sections after the first, by mid, if they do not share `transport`."""
 
     @property
     def is_stopped(self) -> bool:
@@ -76,8 +78,18 @@ class Offer(Struct, frozen=True):
         return frozenset(index for index, section in enumerate(self.sections) if section.mid in names)
 
     @staticmethod
-    def parse(sdp: str, codecs: Sequence[Codec], *, data: bool = False, max_sections: int = MAX_SECTIONS) -> Offer:
-        """Parse an offer, and accept or reject each media section. `data` enables data channels. Raise SdpError."""
+    def parse(
+        sdp: str,
+        codecs: Sequence[Codec],
+        *,
+        data: bool = False,
+        unbundled: bool = False,
+        max_sections: int = MAX_SECTIONS,
+    ) -> Offer:
+        """Parse an offer, and accept or reject each media section. Raise SdpError.
+
+        `data` enables data channels, and `unbundled` several transports in an offer without BUNDLE.
+        """
         text = ParsedSdp.parse(sdp, max_sections)
         codecs = tuple(codecs)
         kinds = {codec.kind for codec in codecs}
@@ -96,6 +108,9 @@ class Offer(Struct, frozen=True):
             if (missing := shared.missing_attribute) is not None:
                 for section in usable:
                     sections[section.mid] = replace(section, refusal=f"no a={missing}", missing_attribute=missing)
+            elif unbundled and offer.accepted and not offer.group:
+                transports = {**offer.unbundled, usable[0].mid: shared}
+                offer = replace(offer, accepted=(*offer.accepted, *usable), unbundled=transports)
             elif len(usable) > len(offer.accepted):
                 offer = replace(
                     offer, accepted=tuple(usable), group=group.mids if group.is_bundle else (), transport=shared

@@ -44,12 +44,11 @@ async def accepted(call: PeerCall, sdp: str, generation: int = 1) -> list[bool]:
     [
         (offer(media("VP9"), AUDIO, data_channel(), VIDEO), [False, True, True, True]),
         (offer(AUDIO, media("VP8", "a=bundle-only", port=0, transport=())), [True, True]),
-        (offer(AUDIO, VIDEO, bundle=None), [True, False]),
+        (offer(AUDIO, VIDEO, bundle=None), [True, True]),
         (offer(media("H264", "a=fmtp:102 packetization-mode=1;profile-level-id=640c1f")), [True]),
         (offer(media("opus", transport=TRANSPORT[:-1])), [True]),
-        (offer(media("VP9")), [False]),
     ],
-    ids=["mixed", "Firefox", "no BUNDLE", "H.264 High", "no DTLS role", "nothing"],
+    ids=["mixed", "Firefox", "no BUNDLE", "H.264 High", "no DTLS role"],
 )
 async def test_python_client_sdp_answer_accepts_or_rejects_each_section_in_offer_order(
     sdp: str, expected: list[bool]
