@@ -43,7 +43,7 @@ from palaver.timeouts import timeout_after
 log = logging.getLogger(__name__)
 
 WORKER_LISTS: Final = 7
-"""Number of lists in the value of --worker since release 0.7. A later release may append more."""
+"""Minimum number of lists in the value of --worker, that of release 0.7. Later releases append more."""
 MIN_RESTART_SECONDS: Final = 0.5
 """Initial delay before a crashed worker is restarted, in seconds. Doubles with each crash until a worker runs stably."""
 MAX_RESTART_SECONDS: Final = 30.0
@@ -124,8 +124,11 @@ def _prepare_workers(settings: Settings, listeners: Sequence[socket.socket], sta
         addresses = [f"{GOSSIP_HOST}:{port}" for port in gossip]
         invitations = [invitation.token() for invitation in invite_founding_nodes(cluster.name, addresses)]
     per_worker = zip(numbers, invitations, _worker_inboxes(gateway.workers, stack), strict=True)
+    queues = tuple(end for _ in numbers for end in _socket_pair(stack))
     return [
-        Worker(number, shared, own, side, gossip, invitation, inboxes, descriptors, shared_sockets)
+        Worker(
+            number, shared, own, side, gossip, invitation, inboxes, descriptors, shared_sockets, client_queues=queues
+        )
         for number, invitation, inboxes in per_worker
     ]
 
@@ -187,17 +190,20 @@ def reserve_gossip_port(stack: ExitStack, host: str, port: int) -> int:
     raise AssertionError("the last attempt returns or raises")
 
 
+def _socket_pair(stack: ExitStack) -> tuple[int, int]:
+    """Return the descriptors of two connected Unix sockets, which `stack` closes."""
+    reader, writer = map(stack.enter_context, socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET))
+    return reader.fileno(), writer.fileno()
+
+
 def _worker_inboxes(count: int, stack: ExitStack) -> Iterator[tuple[int, ...]]:
-    """Yield, for each worker process, the Unix sockets over which workers hand client connections to each other.
+    """Yield, for each worker process, the Unix sockets over which workers send messages to each other.
 
     Each tuple has one descriptor per worker: a worker receives on the entry at its own index, and sends on the others.
     """
-    pairs = [socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET) for _ in range(count)]
-    for reader, writer in pairs:
-        stack.enter_context(reader)
-        stack.enter_context(writer)
+    pairs = [_socket_pair(stack) for _ in range(count)]
     for own, _ in pairs:
-        yield tuple((reader if reader is own else writer).fileno() for reader, writer in pairs)
+        yield tuple(reader if reader == own else writer for reader, writer in pairs)
 
 
 MESSAGE_SECONDS: Final = 10.0
@@ -310,7 +316,13 @@ class _Supervisor:
             # Transfers the secret invitation. The worker stops when this pipe closes, even if the supervisor was killed.
             stdin=asyncio.subprocess.PIPE,
             stdout=asyncio.subprocess.PIPE,
-            pass_fds=(*worker.inboxes, *worker.listeners, *worker.shared_sockets, *ticket_secrets),
+            pass_fds=(
+                *worker.inboxes,
+                *worker.client_queues,
+                *worker.listeners,
+                *worker.shared_sockets,
+                *ticket_secrets,
+            ),
             env=os.environ | self._watchdogs[worker.number].environ,
             start_new_session=True,  # Ctrl-C must only reach the supervisor, which notifies the workers
         )
@@ -416,6 +428,7 @@ def _worker_argument(worker: Worker, ticket_secrets: Sequence[int]) -> str:
         worker.listeners,
         worker.shared_sockets,
         ticket_secrets,
+        worker.client_queues,
     )
     return ":".join((str(worker.number), str(worker.port), *(",".join(map(str, numbers)) for numbers in lists)))
 
@@ -427,8 +440,8 @@ def parse_worker(text: str) -> Worker:
         len(lists) < WORKER_LISTS
     ):  # this worker would share the port with the other workers, but refuse to share their rooms
         raise StartError("the supervisor runs a release before 0.7, whose files were replaced: restart the whole node")
-    own, side, gossip, inboxes, listeners, shared, secrets = (
-        tuple(map(int, filter(None, numbers.split(",")))) for numbers in lists[:WORKER_LISTS]
+    own, side, gossip, inboxes, listeners, shared, secrets, queues = (
+        tuple(map(int, filter(None, numbers.split(",")))) for numbers in [*lists, ""][: WORKER_LISTS + 1]
     )
     return Worker(
         int(number),
@@ -440,6 +453,7 @@ def parse_worker(text: str) -> Worker:
         listeners=listeners,
         shared_sockets=shared,
         ticket_secrets=secrets[0] if secrets else -1,
+        client_queues=queues,
     )
 
 

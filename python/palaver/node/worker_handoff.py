@@ -1,16 +1,18 @@
 """Hand-over of clients between workers: a client's socket moves to the worker that owns the client's room.
 
-This avoids an extra hop between processes, and clients only need the shared port. Each worker has an inbox, a pair of Unix
-sockets from the supervisor, which no other process can write to.
+This avoids an extra hop between processes, and clients only need the shared port. Each worker has an inbox and a client
+queue, two pairs of Unix sockets from the supervisor, which only workers can use.
 
 A socket whose request names a room is *steered*: it moves before the request is answered. The name is only a hint from a client
 that is not authenticated, so it neither creates nor claims a room. A client without a correct hint moves when it joins.
 A worker that stops while others serve passes all new sockets on unread, because the kernel still gives it a share of the port.
 
-A socket with TLS 1.3 moves with its secrets, which pass only through the inbox and must not be logged. A client with other TLS is
+A socket with TLS 1.3 moves with its secrets, which pass only through the queue and must not be logged. A client with other TLS is
 redirected to the other worker if gateway.worker_url is set. Otherwise it stays, and a link connects it to its room.
 
-The inboxes also carry the shared memory in which the links between workers continue (`links/link.py`).
+A worker that loses its link with another, which has frozen or died, empties that worker's queue and serves the clients itself.
+The kernel gives each message to one reader, so no socket is served twice. Only the addressee reads an inbox, which carries
+announcements and the shared memory in which the links between workers continue (`links/link.py`).
 """
 
 from __future__ import annotations
@@ -98,6 +100,8 @@ class WorkerAnnouncement(Struct, frozen=True, tag="Hello", array_like=True):
     """Whether the worker has links that can use a `RingOffer`."""
     crowded_rooms: frozenset[str] = frozenset()
     """Rooms of the worker whose clients should stay at the workers that have accepted them."""
+    has_client_queue: bool = False
+    """False if the worker or its supervisor runs a release before 0.9. The worker then gets its clients in its inbox."""
 
 
 class TransferredClient(Struct, frozen=True, tag="Client", array_like=True):
@@ -143,17 +147,18 @@ class WorkerHandoff:
         self._worker = worker
         self._number = worker.number
         self._settings = settings
-        self._inboxes = {
-            number: socket.socket(fileno=parent_only(descriptor)) for number, descriptor in enumerate(worker.inboxes, 1)
-        }
-        for inbox in self._inboxes.values():
-            inbox.setblocking(False)
+        self._inboxes = _open_by_number(worker.inboxes)
+        self._queue_readers = _open_by_number(worker.client_queues[::2])
+        self._queue_writers = _open_by_number(worker.client_queues[1::2])
+        self._own_sockets = [ends[self._number] for ends in (self._inboxes, self._queue_readers) if ends]
         self.other_workers = frozenset(self._inboxes.keys() - {self._number})
         """Numbers of the other workers, whether they run or not."""
         self.drain: SharedDrain | None = None
         self._is_running = False
         self._shared_port = SharedPort(worker)
         self._linked: Container[NodeIncarnation] = ()
+        self._present: set[int] = set()
+        """Numbers of the other workers with which this worker has a link."""
         self._unannounced: set[int] = set()
         """Numbers of the workers for which a repeated announcement is scheduled."""
         self._workers: dict[NodeIncarnation, WorkerAnnouncement] = {}
@@ -161,8 +166,8 @@ class WorkerHandoff:
         self._links: ClusterLinks | None = None
         self._ring_offers: dict[str, tuple[RingOffer, Sequence[int]]] = {}
         """Offers that have arrived before their link was open, with their descriptors, by node id."""
-        self._diverted: dict[int, list[tuple[socket.socket, str]]] = {}
-        """Sockets and peer addresses that leave at the end of this turn of the event loop, by the number of the receiver."""
+        self._diverted: dict[socket.socket, list[tuple[socket.socket, str]]] = {}
+        """Sockets and peer addresses that leave at the end of this turn of the event loop, by the receiver's queue."""
         self._buffer = bytearray(2 * MAX_CLIENT_BYTES)
         self._own_member: NodeIncarnation
         self._gateway: ClientGateway
@@ -170,7 +175,8 @@ class WorkerHandoff:
 
     def start(self, member: NodeIncarnation, gateway: ClientGateway, signaling: SignalingMessageHandler) -> None:
         self._own_member, self._gateway, self._signaling = member, gateway, signaling
-        asyncio.get_running_loop().add_reader(self._inboxes[self._number], self._read)
+        for source in self._own_sockets:
+            asyncio.get_running_loop().add_reader(source, self._read, source)
         self._is_running = True
         self.announce()
 
@@ -184,16 +190,20 @@ class WorkerHandoff:
             self._announce(number, is_answer=False)
 
     def stop(self) -> None:
-        """Stop receiving clients from other workers. Sockets that are already queued wait until this worker is restarted."""
+        """Stop receiving clients from other workers. These take the queued sockets back when their links with this worker end."""
         self._is_running = False
-        asyncio.get_running_loop().remove_reader(self._inboxes[self._number])
+        for source in self._own_sockets:
+            asyncio.get_running_loop().remove_reader(source)
         while self._ring_offers:
             _close_all(self._ring_offers.popitem()[1][1])
 
     def set_members(self, members: Container[NodeIncarnation]) -> None:
-        """Accept the connections of the workers that are not among the linked `members`: dead, starting or frozen ones."""
+        """Serve the new clients of the workers that are not among the linked `members`: dead, starting or frozen ones."""
         self._linked = members
         present = {worker.number for member, worker in self._workers.items() if member in members}
+        for number in (self._present - present) & self._queue_readers.keys():
+            asyncio.get_running_loop().call_soon(self._take_back, number)  # after the caller has reassigned the rooms
+        self._present = present
         if self._gateway.is_serving:
             try:
                 self._shared_port.stand_in(self._gateway, self.other_workers - present)
@@ -208,7 +218,7 @@ class WorkerHandoff:
         self, owner: NodeIncarnation, attached: wire.ClientAttached, connection: Connection, messages: list[bytes]
     ) -> bool:
         """Hand a client over to the worker that owns its room. Return False if the client must stay with this worker."""
-        worker = self._workers.get(owner)
+        worker = self._linked_worker(owner)
         if worker is None or not isinstance(connection, WebSocketConnection) or connection.is_local:
             return False
         if attached.room in worker.crowded_rooms:
@@ -220,7 +230,7 @@ class WorkerHandoff:
             client = _encode(
                 TransferredClient(attached, messages, connection.may_reset, tls, connection.accepts_keepalives)
             )
-            return len(client) <= MAX_CLIENT_BYTES and self._send(worker.number, client, [descriptor])
+            return len(client) <= MAX_CLIENT_BYTES and _send(self._queue_of(worker), client, [descriptor])
 
         if connection.hand_over(transfer, with_tls=worker.tls_format == TLS_STATE_FORMAT):
             self._gateway.counters.sockets_moved_late += 1
@@ -231,13 +241,13 @@ class WorkerHandoff:
         return False
 
     def find_inbox(self, owner_of: Callable[[str], NodeIncarnation], room: str) -> int | None:
-        """Return the descriptor of the inbox of the worker `owner_of(room)`, or None if the room's new sockets must stay."""
-        worker = self._workers.get(owner_of(room))
+        """Return the descriptor of the queue of the worker `owner_of(room)`, or None if the room's new sockets must stay."""
+        worker = self._linked_worker(owner_of(room))
         if worker is None or room in worker.crowded_rooms:
             return None
         if worker.tls_format != TLS_STATE_FORMAT and self._gateway.has_tls:
             return None
-        return self._inboxes[worker.number].fileno()
+        return self._queue_of(worker).fileno()
 
     def divert(self, serving: Callable[[], Container[str]], client: socket.socket, peer: str) -> bool:
         """Pass an unread socket to any worker whose node id is in `serving()`. Return False if there is no such worker."""
@@ -245,19 +255,26 @@ class WorkerHandoff:
         if workers:
             if not self._diverted:
                 asyncio.get_running_loop().call_soon(self._send_diverted)
-            self._diverted.setdefault(random.choice(workers).number, []).append((client, peer))
+            self._diverted.setdefault(self._queue_of(random.choice(workers)), []).append((client, peer))
         return bool(workers)
+
+    def _linked_worker(self, member: NodeIncarnation) -> WorkerAnnouncement | None:
+        """Return the announcement of a linked worker. Nobody would take back a socket that is sent to any other worker."""
+        return self._workers.get(member) if member in self._linked else None
+
+    def _queue_of(self, worker: WorkerAnnouncement) -> socket.socket:
+        return (self._queue_writers if worker.has_client_queue else self._inboxes)[worker.number]
 
     def _send_diverted(self) -> None:
         diverted, self._diverted = self._diverted, {}
-        for number, sockets in diverted.items():
+        for queue, sockets in diverted.items():
             for start in range(0, len(sockets), MAX_CLIENTS_PER_TURN):
-                self._send_batch(number, sockets[start : start + MAX_CLIENTS_PER_TURN])
+                self._send_batch(queue, sockets[start : start + MAX_CLIENTS_PER_TURN])
 
-    def _send_batch(self, number: int, batch: list[tuple[socket.socket, str]]) -> None:
+    def _send_batch(self, queue: socket.socket, batch: list[tuple[socket.socket, str]]) -> None:
         """Send unread sockets to a worker, or answer them here if that fails."""
         message = _encode(SteeredSockets([peer for _, peer in batch]))
-        is_sent = self._send(number, message, [client.fileno() for client, _ in batch])
+        is_sent = _send(queue, message, [client.fileno() for client, _ in batch])
         for client, peer in batch:
             if is_sent:
                 client.close()
@@ -278,22 +295,15 @@ class WorkerHandoff:
             tls_format=TLS_STATE_FORMAT if self._gateway.has_tls else 0,
             accepts_rings=self._links is not None,
             crowded_rooms=self._crowded_rooms,
+            has_client_queue=bool(self._queue_readers),
         )
-        if not self._send(number, _encode(announcement), []):
+        if not _send(self._inboxes[number], _encode(announcement), []):
             self._unannounced.add(number)
             asyncio.get_running_loop().call_later(ANNOUNCE_RETRY_SECONDS, self._announce_again, number)
 
     def _announce_again(self, number: int) -> None:
         self._unannounced.remove(number)
         self._announce(number, is_answer=False)
-
-    def _send(self, number: int, message: bytes, descriptors: list[int]) -> bool:
-        try:
-            socket.send_fds(self._inboxes[number], [message], descriptors)
-        except OSError as error:  # for example because the inbox is full
-            log.debug("a message to worker %d failed: %s", number, error)
-            return False
-        return True
 
     # --- crowded rooms ---
 
@@ -331,7 +341,7 @@ class WorkerHandoff:
                 finally:
                     _close_all(descriptors)
             own_offer = _encode(RingOffer(self._own_member, link.incoming_number))
-            if not link.offer_ring(partial(self._send, worker.number, own_offer)):
+            if not link.offer_ring(partial(_send, self._inboxes[worker.number], own_offer)):
                 asyncio.get_running_loop().call_later(ANNOUNCE_RETRY_SECONDS, self._exchange_rings, member)
         except OSError as error:
             log.warning("the link with worker %d stays on TCP, which costs more CPU: %s", worker.number, error)
@@ -346,17 +356,23 @@ class WorkerHandoff:
 
     # --- messages from other workers ---
 
-    def _read(self) -> None:
-        inbox = self._inboxes[self._number]
+    def _take_back(self, number: int) -> None:
+        """Serve the clients in the queue of a lost worker, until the queue is empty or the worker is back."""
+        is_wanted = self._is_running and self._gateway.is_serving and number not in self._present
+        if is_wanted and self._read(self._queue_readers[number]):
+            asyncio.get_running_loop().call_soon(self._take_back, number)
+
+    def _read(self, source: socket.socket) -> bool:
+        """Handle one turn's share of the messages in an inbox or a client queue. Return whether more may be waiting."""
         received = 0
         while received < MAX_CLIENTS_PER_TURN:
             try:
-                size, ancillary, _, _ = inbox.recvmsg_into([self._buffer], _ANCILLARY_BYTES, RECEIVE_CLOSE_ON_EXEC)
+                size, ancillary, _, _ = source.recvmsg_into([self._buffer], _ANCILLARY_BYTES, RECEIVE_CLOSE_ON_EXEC)
             except (BlockingIOError, InterruptedError):
-                return
+                return False
             if not size:  # all other processes have closed their end
                 self.stop()
-                return
+                return False
             # The kernel closes the last sockets of a message if this process has too few free file descriptors.
             descriptors = array("i", ancillary[0][2] if ancillary else b"")
             received += len(descriptors) or 1
@@ -374,6 +390,7 @@ class WorkerHandoff:
                 self._keep_ring_offer(message, descriptors)
             else:
                 self._register(message)
+        return True
 
     def _register(self, worker: WorkerAnnouncement) -> None:
         self._workers = {member: other for member, other in self._workers.items() if other.number != worker.number}
@@ -398,6 +415,25 @@ class WorkerHandoff:
             self._gateway.handle_messages(connection, client.messages)
 
         self._gateway.adopt_socket(connected, attached.address, attached.host, attached.binary, begin, client.tls)
+
+
+def _open_by_number(descriptors: Sequence[int]) -> dict[int, socket.socket]:
+    """Return a non-blocking socket for each worker's descriptor, by the worker's number."""
+    sockets = {
+        number: socket.socket(fileno=parent_only(descriptor)) for number, descriptor in enumerate(descriptors, 1)
+    }
+    for opened in sockets.values():
+        opened.setblocking(False)
+    return sockets
+
+
+def _send(destination: socket.socket, message: bytes, descriptors: list[int]) -> bool:
+    try:
+        socket.send_fds(destination, [message], descriptors)
+    except OSError as error:  # for example because the queue is full
+        log.debug("a message to another worker failed: %s", error)
+        return False
+    return True
 
 
 def _close_all(descriptors: Sequence[int]) -> None:

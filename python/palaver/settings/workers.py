@@ -42,7 +42,7 @@ class Worker(Struct):
     invitation: str = ""
     """Invitation to a cluster that consists of these workers only. Empty if they join the cluster in the settings."""
     inboxes: tuple[int, ...] = ()
-    """Unix socket descriptor for each worker, for handing over clients. A worker reads its own and writes to the others."""
+    """Unix socket descriptor for each worker, for messages between workers. A worker reads its own and writes to the others."""
     listeners: tuple[int, ...] = ()
     """Descriptors of listening sockets at the gateway's port, which a service manager has opened for all workers."""
     shared_sockets: tuple[int, ...] = ()
@@ -53,6 +53,8 @@ class Worker(Struct):
     Changes when a web server's worker takes that role over."""
     ticket_secrets: int = -1
     """Descriptor of the shared memory with the secrets for TLS session tickets, or -1."""
+    client_queues: tuple[int, ...] = ()
+    """Descriptors of the Unix sockets in which clients wait for a worker: for each worker, the reading and the writing end."""
 
     @property
     def is_first(self) -> bool:

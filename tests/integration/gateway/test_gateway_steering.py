@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import socket
 import ssl
 import sys
@@ -51,22 +52,30 @@ class Workers:
 
 
 @asynccontextmanager
-async def two_workers(clock: Clock | None = None, **settings: Any) -> AsyncIterator[Workers]:
+async def two_workers(
+    clock: Clock | None = None, *, has_queues: bool = True, **settings: Any
+) -> AsyncIterator[Workers]:
     workers = Workers()
     async with AsyncExitStack() as stack:
         pairs = [socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET) for _ in range(2)]
+        queue_pairs = (socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET) for _ in range(2 * has_queues))
+        queue_ends = [stack.enter_context(end) for pair in queue_pairs for end in pair]
         for number, member in enumerate((FIRST, SECOND), 1):
             gateway = await stack.enter_async_context(serving(Recorder(), clock, **settings))
             inboxes = tuple(pair[index != number].detach() for index, pair in enumerate(pairs, 1))
-            handoff = WorkerHandoff(Worker(number, 0, (), (), inboxes=inboxes), gateway.settings)
-            for inbox in handoff._inboxes.values():
-                stack.enter_context(inbox)
+            queues = tuple(os.dup(end.fileno()) for end in queue_ends)
+            handoff = WorkerHandoff(Worker(number, 0, (), (), inboxes=inboxes, client_queues=queues), gateway.settings)
+            for ends in (handoff._inboxes, handoff._queue_readers, handoff._queue_writers):
+                for end in ends.values():
+                    stack.enter_context(end)
             handoff.start(member, gateway, Mock(sessions=Mock(rooms=workers.rooms)))
             stack.callback(handoff.stop)
             gateway.intake.find_inbox = partial(handoff.find_inbox, lambda room: SECOND if room == "far" else FIRST)
             workers.gateways.append(gateway)
             workers.handoffs.append(handoff)
         await wait_until(lambda: all(handoff._workers for handoff in workers.handoffs))
+        for handoff in workers.handoffs:
+            handoff.set_members({FIRST, SECOND})
         yield workers
 
 
@@ -208,7 +217,7 @@ async def test_accepting_worker_keeps_a_socket_if_the_handoff_queue_of_the_room_
         workers.handoffs[1].stop()
         with suppress(BlockingIOError):
             while True:
-                workers.handoffs[0]._inboxes[2].send(bytes(1000))
+                workers.handoffs[0]._queue_writers[2].send(bytes(1000))
         tls = trusting_anybody() if has_tls else None
         async with RawWebSocket.open(workers.gateways[0], request("/v1?room=far"), ssl=tls) as client:
             (connection,) = workers.gateways[0].table.sockets
@@ -216,6 +225,40 @@ async def test_accepting_worker_keeps_a_socket_if_the_handoff_queue_of_the_room_
             assert not workers.handoffs[0].hand_over(SECOND, attached, connection, [])
             client.send(frame(TEXT, b"hello"))
             assert (await client.message(), workers.upgrades) == (b"hello", [1, 0])
+
+
+@pytest.mark.parametrize("has_tls", [False, True], ids=["plain", "TLS"])
+async def test_worker_takes_its_sockets_back_from_a_lost_worker_which_never_gets_them(
+    has_tls: bool, tmp_path: Path
+) -> None:
+    settings, tls = (certificate(tmp_path, trustme.CA()), trusting_anybody()) if has_tls else ({}, None)
+    async with two_workers(workers=2, **settings) as workers, AsyncExitStack() as stack:
+        (first, second), gateway, count = workers.handoffs, workers.gateways[0], MAX_CLIENTS_PER_TURN + 10
+
+        async def echo() -> bytes:
+            opening = RawWebSocket.open(gateway, request("/v1?room=far"), frame(TEXT, b"hello"), ssl=tls)
+            return await (await stack.enter_async_context(opening)).message()
+
+        second.stop()  # as if frozen
+        echoes = []
+        for number in range(1, count + 1):
+            echoes.append(asyncio.create_task(echo()))
+            await wait_until(lambda number=number: gateway.counters.sockets_steered == number, pause=0)
+        first.set_members({FIRST})
+        assert await asyncio.gather(*echoes, echo()) == [b"hello"] * (count + 1)
+
+        second.start(SECOND, workers.gateways[1], Mock(sessions=Mock(rooms={})))
+        first.set_members({FIRST, SECOND})
+        assert (await echo(), workers.upgrades) == (b"hello", [count + 1, 1])
+
+
+async def test_workers_of_a_supervisor_before_release_0_9_pass_sockets_through_their_inboxes() -> None:
+    async with two_workers(has_queues=False) as workers:
+        async with RawWebSocket.open(workers.gateways[0], request("/v1?room=far")):
+            assert workers.upgrades == [0, 1]
+        workers.handoffs[0].set_members({FIRST})
+        async with RawWebSocket.open(workers.gateways[0], request("/v1?room=far")):
+            assert workers.upgrades == [1, 1]
 
 
 async def test_tls_sockets_move_in_a_burst_with_large_requests_but_not_to_a_worker_with_another_tls_format(
@@ -269,7 +312,7 @@ async def test_announcement_is_repeated_until_it_fits_into_the_inbox_of_a_stalle
                 first._inboxes[2].send(msgspec.msgpack.encode(["Hello", 1, NodeIncarnation("first", 0), True]))
         first.announce()
         while is_readable(second._inboxes[2], within=0):
-            second._read()
+            second._read(second._inboxes[2])
         assert not second.is_sibling(FIRST)
         await wait_until(lambda: second.is_sibling(FIRST))
 

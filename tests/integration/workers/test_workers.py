@@ -200,6 +200,54 @@ async def test_killed_and_frozen_workers_lose_no_seat_and_no_message_of_busy_roo
             assert (left, [client.room.you.id for client in clients]) == ([], seats)
 
 
+@pytest.mark.default_timeouts
+@pytest.mark.parametrize(
+    ("has_tls", "is_killed"),
+    [
+        pytest.param(True, False, id="TLS, frozen"),
+        pytest.param(False, False, id="plain, frozen", marks=pytest.mark.soak),
+        pytest.param(True, True, id="TLS, killed", marks=pytest.mark.soak),
+        pytest.param(False, True, id="plain, killed", marks=pytest.mark.soak),
+    ],
+)
+async def test_other_workers_serve_the_sockets_that_were_passed_to_a_lost_worker(
+    has_tls: bool, is_killed: bool, tmp_path: Path
+) -> None:
+    flags = ("--workers", "3", *(tls_flags(tmp_path) if has_tls else ()))
+    with serving_process(tmp_path, ADMIN_SETTINGS, *flags, tolerates_stalls=False) as node:
+        async with AsyncExitStack() as stack:
+            tls, others = trusting_anybody(), list(node.where["workers"])
+
+            async def join(identity: str, url: str) -> RawClient:  # makes one attempt, unlike Palaver's clients
+                client = await stack.enter_async_context(connected_client(url, ssl=tls))
+                await client.call("join", room="room", token=node.token(identity))
+                return client
+
+            await join("host", node.url)
+            await wait_until(lambda: "successor" in ask(node.http, "/v1/rooms/room").json)
+            owner = others.pop(homes(node, ["room"])["room"])
+            side_ports = [worker["http"] for worker in others]
+            before = await assert_metrics(side_ports, {STEERED: 0})
+            for process_id in (node.process.pid, owner["pid"]):  # the supervisor would replace the worker
+                os.kill(process_id, signal.SIGSTOP)
+            stack.callback(node.process.send_signal, signal.SIGCONT)
+            stack.callback(os.kill, owner["pid"], signal.SIGCONT)
+
+            urls = [*product((node.url, *(worker["ownGateway"] for worker in others)), ("?room=room", ""))]
+            joins = asyncio.gather(*(join(f"guest {number}", "".join(url)) for number, url in enumerate(urls)))
+            await assert_metrics(side_ports, {STEERED: Above(1), MOVED_LATE: Above(before[MOVED_LATE] + 1)})
+            if is_killed:
+                os.kill(owner["pid"], signal.SIGKILL)
+            guests = await asyncio.wait_for(joins, TIMEOUT_SECONDS)
+
+            if not is_killed:
+                os.kill(owner["pid"], signal.SIGCONT)
+                await asyncio.to_thread(poll_until_formed, lambda: [node])
+            for guest in guests:
+                identities = [peer["identity"] for peer in (await guest.call("roomInfo", fields=["peers"]))["peers"]]
+                assert len([name for name in identities if name != "host"]) == len(guests)
+
+
 def homes(node: NodeProcess, rooms: list[str]) -> dict[str, int]:
     """Room that is open → the number of the worker that decides it, from 0. Any of them can be asked."""
     found = {}
