@@ -13,10 +13,10 @@ import os
 import socket
 import ssl
 import time
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager, suppress
 from email.utils import parsedate_to_datetime
-from typing import Final, Protocol
+from typing import Any, Final, Protocol
 from urllib.parse import urlsplit
 
 from picows import WSError, WSFrame, WSHandshakeError, WSListener, WSMsgType, WSTransport, WSUpgradeResponse, ws_connect
@@ -24,7 +24,7 @@ from python_socks import ProxyError
 
 from palaver.client.errors import ConnectionLost
 from palaver.client.node_selector import with_room_hint
-from palaver.net.outgoing import explain_failure, proxy_for, through
+from palaver.net.outgoing import default_trust, explain_failure, proxy_for, through
 from palaver.protocol.close_codes import RESET_SUBPROTOCOL, CloseCode
 from palaver.settings.addresses import can_bind, is_address
 from palaver.timeouts import timeout_after
@@ -79,6 +79,8 @@ def _explain_error(error: Exception) -> str:
         return explain_failure(error, None)
     if isinstance(error, OSError) and error.errno is not None and error.errno > 0:
         return os.strerror(error.errno)
+    if isinstance(error, ConnectionResetError) and not error.args:
+        return "it hung up during the TLS handshake"
     return str(error) or "no answer in time"
 
 
@@ -87,6 +89,41 @@ def _enable_keepalive(connection: socket.socket) -> None:
     for name, value in _KEEPALIVE_OPTIONS.items():
         if (option := getattr(socket, name, None)) is not None:
             connection.setsockopt(socket.IPPROTO_TCP, option, value)
+
+
+class _HangUpFilter:
+    """Exception handler of an event loop while WebSockets connect. Passes all reports on to the previous handler, except one.
+
+    If a server hangs up during the TLS handshake, aiofastnet 1.2 raises ConnectionResetError, but also reports that class to the
+    loop as if it were an exception, which breaks the logging. Without aiofastnet, asyncio's TLS takes 256 KiB for each socket.
+    """
+
+    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+        self._previous = loop.get_exception_handler()
+        self._users = 0
+
+    def __call__(self, loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+        if context.get("exception") is ConnectionResetError and context.get("message") == "SSL handshake failed":
+            return
+        if self._previous is None:
+            loop.default_exception_handler(context)
+        else:
+            self._previous(loop, context)
+
+    @classmethod
+    @asynccontextmanager
+    async def installed(cls) -> AsyncIterator[None]:
+        """Filter the reports of the running loop until the last of all overlapping blocks has ended."""
+        loop = asyncio.get_running_loop()
+        if not isinstance(handler := loop.get_exception_handler(), cls):
+            loop.set_exception_handler(handler := cls(loop))
+        handler._users += 1
+        try:
+            yield
+        finally:
+            handler._users -= 1
+            if not handler._users and loop.get_exception_handler() is handler:
+                loop.set_exception_handler(handler._previous)
 
 
 class WebSocketListener(Protocol):
@@ -128,7 +165,9 @@ class WebSocket(WSListener):
         try:
             proxy = proxy_for(url)
             resolves_name = not proxy and not is_address(urlsplit(url).hostname or "")
-            async with timeout_after(seconds):
+            if tls is None and urlsplit(url).scheme == "wss":
+                tls = default_trust()
+            async with timeout_after(seconds), _HangUpFilter.installed():
                 _, opened = await ws_connect(
                     lambda: websocket,
                     with_room_hint(url, room, spreads=spreads),

@@ -1,4 +1,4 @@
-"""Rules for all outgoing HTTP requests: the proxy from the environment, credentials in URLs, and the causes of failures.
+"""Rules for all outgoing HTTP requests: the proxy and authorities from the environment, credentials in URLs, and failures.
 
 Each HTTP library has its own reading of HTTP_PROXY, HTTPS_PROXY and NO_PROXY, so all callers ask `proxy_for` instead. The
 module needs only the standard library, because `palaver.server` uses it.
@@ -12,8 +12,12 @@ import os
 import socket
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
-from typing import Final, NamedTuple
+from functools import lru_cache
+from typing import TYPE_CHECKING, Final, NamedTuple
 from urllib.parse import SplitResult, unquote_to_bytes, urlsplit
+
+if TYPE_CHECKING:
+    import ssl
 
 _PROXY_VARIABLES: Final = {"http": "http_proxy", "https": "https_proxy", "wss": "https_proxy"}
 """Environment variable by URL scheme. ws:// has none: it is used inside a network, and proxies only tunnel to port 443."""
@@ -156,6 +160,34 @@ def _is_this_machine(host: str) -> bool:
     except (ValueError, OSError):
         return False
     return True
+
+
+def default_trust() -> ssl.SSLContext:
+    """Return the process's shared TLS context with the system's authorities, or those of SSL_CERT_FILE and SSL_CERT_DIR.
+
+    Callers must not change the context. Loading one takes about 12 ms and 850 KiB, so it is only replaced when these variables or
+    their files change.
+    """
+    import ssl
+
+    paths = ssl.get_default_verify_paths()
+    return _load_trust((_file_version(paths.cafile), _file_version(paths.capath), os.environ.get("SSLKEYLOGFILE")))
+
+
+@lru_cache(maxsize=1)
+def _load_trust(cache_key: object) -> ssl.SSLContext:
+    import ssl
+
+    return ssl.create_default_context()
+
+
+def _file_version(path: str | None) -> tuple[int, ...]:
+    """Return a value that changes when a file or directory is written or replaced."""
+    try:
+        status = os.stat(path or "")
+    except OSError:
+        return ()
+    return status.st_dev, status.st_ino, status.st_size, status.st_ctime_ns
 
 
 def split_credentials(url: str) -> tuple[str, str]:

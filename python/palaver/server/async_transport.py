@@ -11,7 +11,7 @@ from typing import Any, Final
 from urllib.error import URLError
 from urllib.parse import SplitResult
 
-from palaver.net.outgoing import Proxy, RequestFailed, explain_failure, port_of, proxy_for, through
+from palaver.net.outgoing import Proxy, RequestFailed, default_trust, explain_failure, port_of, proxy_for, through
 from palaver.server.transport import MAX_REQUESTS, PROXY_STATUSES, as_os_error, redirect_target, split_url
 from palaver.timeouts import timeout_after
 
@@ -46,8 +46,7 @@ class AsyncTransport:
         self, method: str, url: SplitResult, headers: Mapping[str, str], body: bytes | None, proxy: Proxy | None
     ) -> tuple[HTTPResponse, bytes]:
         is_secure, authority = url.scheme == "https", url.netloc.encode("idna").decode()
-        if is_secure and self._trust is None:
-            self._trust = await asyncio.to_thread(ssl.create_default_context)  # reads the system's certificates
+        trust = (self._trust or await asyncio.to_thread(default_trust)) if is_secure else None  # may read files
         target = f"{url.path or '/'}{'?' if url.query else ''}{url.query}"
         headers = {"Host": authority, "Connection": "close", "Accept-Encoding": "identity", **headers}
         if body is not None or method in ("POST", "PUT", "PATCH"):
@@ -61,8 +60,8 @@ class AsyncTransport:
         try:
             if is_secure and proxy is not None:
                 await _open_tunnel(reader, writer, authority if url.port else f"{authority}:443", proxy)
-            if is_secure and self._trust is not None:
-                await writer.start_tls(self._trust, server_hostname=url.hostname)
+            if trust is not None:
+                await writer.start_tls(trust, server_hostname=url.hostname)
             writer.write(request)
             return await _read_response(reader, method)
         finally:

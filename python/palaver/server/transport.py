@@ -12,7 +12,7 @@ from urllib.error import HTTPError
 from urllib.parse import SplitResult, urljoin, urlsplit
 from urllib.request import BaseHandler, HTTPRedirectHandler, HTTPSHandler, ProxyHandler, Request, build_opener
 
-from palaver.net.outgoing import Proxy, RequestFailed, explain_failure, port_of, proxy_for, through
+from palaver.net.outgoing import Proxy, RequestFailed, default_trust, explain_failure, port_of, proxy_for, through
 
 PROXY_STATUSES: Final = (407, 502)
 """HTTP statuses with which proxies report that a request has not reached its server."""
@@ -85,6 +85,7 @@ def reach(request: Request, timeout: float, trust: ssl.SSLContext | None = None)
 
 def _open(request: Request, timeout: float, trust: ssl.SSLContext | None, *handlers: BaseHandler) -> Any:
     proxies = _EnvironmentProxyHandler()
+    trust = trust or default_trust()  # urllib would load the authorities for each request, even for http://
     try:
         return build_opener(proxies, HTTPSHandler(context=trust), *handlers).open(request, timeout=timeout)
     except OSError as error:

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Final
 
 from palaver.errors import PalaverError, StartError
 from palaver.forks import parent_only
+from palaver.net.outgoing import default_trust
 from palaver.settings.nats import NatsConnectionSettings, NatsServer, is_credentials, parse_servers
 from palaver.settings.tls import read_pem, readable_pem
 from palaver.storage.disk_threads import read_disk
@@ -177,7 +178,7 @@ async def _close(client: Client) -> None:
 def _tls_context(authority: str) -> ssl.SSLContext:
     """Return a TLS context that trusts this authority only, or the system's authorities without a file."""
     if not authority:
-        return ssl.create_default_context()
+        return default_trust()
     with readable_pem(authority) as file:
         return ssl.create_default_context(cafile=file)
 
