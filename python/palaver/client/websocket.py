@@ -75,12 +75,10 @@ def _parse_retry_after(value: str) -> float:
 
 def _explain_error(error: Exception) -> str:
     """Return the system's message for an errno. asyncio's messages repeat the call and the address."""
-    if isinstance(error, ssl.SSLError):  # its errno is a code of OpenSSL
+    if isinstance(error, ssl.SSLError | ConnectionResetError):  # their errno can be a code of OpenSSL, or None
         return explain_failure(error, None)
     if isinstance(error, OSError) and error.errno is not None and error.errno > 0:
         return os.strerror(error.errno)
-    if isinstance(error, ConnectionResetError) and not error.args:
-        return "it hung up during the TLS handshake"
     return str(error) or "no answer in time"
 
 

@@ -15,7 +15,7 @@ from palaver.native import HandshakePool, TlsHandshake, TlsServerConfig
 from palaver.net.acceptor import AcceptBatch
 
 InboxFinder = Callable[[str], int | None]
-"""Function that returns the descriptor of the inbox of the worker that should get a room's sockets, or None if they stay."""
+"""Function that returns the descriptor of the queue of the worker that should get a room's sockets, or None if they stay."""
 
 SocketReceiver = Callable[[int, str, float, TlsHandshake | None, str | None], None]
 """Function (descriptor, peer address, deadline, TLS state, room) that takes over a socket, which still counts as half-open."""

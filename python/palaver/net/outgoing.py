@@ -251,6 +251,8 @@ def explain_failure(error: BaseException, proxy: Proxy | None) -> str:
             reason = f"the name cannot be resolved: {cause.strerror}"
         case OSError(errno=int(number)) if number > 0:
             reason = os.strerror(number)
+        case ConnectionResetError(args=()):  # as asyncio, uvloop and aiofastnet raise it
+            reason = "it hung up during the TLS handshake"
         case RequestFailed():
             reason = str(cause)
         case OSError() if str(cause).startswith("Tunnel connection failed"):  # http.client has no class for this error

@@ -190,7 +190,7 @@ class WorkerHandoff:
             self._announce(number, is_answer=False)
 
     def stop(self) -> None:
-        """Stop receiving clients from other workers. These take the queued sockets back when their links with this worker end."""
+        """Stop receiving clients from other workers, which take the queued sockets back when their links with this worker end."""
         self._is_running = False
         for source in self._own_sockets:
             asyncio.get_running_loop().remove_reader(source)

@@ -76,7 +76,7 @@ def _explain(error: OSError, proxy: Proxy | None) -> OSError:
         return URLError(TimeoutError("timed out"))
     if isinstance(error, ConnectionError) and error.errno:  # asyncio's message has the address instead of the cause
         return URLError(OSError(error.errno, explain_failure(error, None)))
-    return URLError(error)
+    return URLError(error if error.args else RequestFailed(explain_failure(error, None)))
 
 
 def _encode_head(method: str, target: str, headers: Mapping[str, str]) -> bytes:

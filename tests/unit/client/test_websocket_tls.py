@@ -19,7 +19,7 @@ from harness.clients.operator import ADMIN_TOKEN
 from harness.processes.node import running_node
 from harness.services.tls import certificate
 from palaver.client import ConnectionLost, connect
-from palaver.server import Admin, AsyncAdmin
+from palaver.server import Admin, AdminUnreachable, AsyncAdmin
 
 
 def trust(authority: trustme.CA, directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -103,6 +103,12 @@ async def test_broken_tls_handshake_is_reported_only_to_the_caller(
         assert isinstance(error, ConnectionLost)
         assert str(error).startswith(f"cannot connect to {url}: {cause}")
     assert not caplog.records
+
+
+async def test_async_admin_names_a_hang_up_during_the_tls_handshake() -> None:
+    async with breaking_handshakes(hang_up) as address:
+        with pytest.raises(AdminUnreachable, match="it hung up during the TLS handshake"):
+            await AsyncAdmin(f"https://{address}", ADMIN_TOKEN).rooms()
 
 
 async def test_exception_handler_of_the_program_gets_only_its_other_errors_during_a_broken_tls_handshake() -> None:
