@@ -34,6 +34,15 @@ export interface OpenSocket {
   socket: Socket;
 }
 
+export interface RaceOptions {
+  /** Return the timeout of an attempt at an address, in ms. */
+  timeoutMs?: ((url: string) => number) | undefined;
+  /** Return a check that must succeed before a WebSocket to an address is created, or null for none. */
+  check?: (url: string, signal: AbortSignal, timeoutMs: number) => Promise<void> | null;
+  /** Set that receives the addresses of the open attempts. */
+  pending?: Set<string>;
+}
+
 /** Create a WebSocket. Throw PalaverError for an invalid or forbidden address, such as `ws:` on a page from `https:`. */
 function createSocket(url: string, Socket: SocketClass, hint?: RoomHint): Socket {
   try {
@@ -73,11 +82,10 @@ function open(url: string, signal: AbortSignal, Socket: SocketClass, timeoutMs: 
  * fail. Aborting `race` cancels all attempts; the winner aborts `race` to cancel the others.
  *
  * `steps` must start with an address. The caller must set the listeners of the socket at once. `hint` is added to each address.
- * `pending` receives the addresses of the open attempts.
  */
 export function openFirst(
   steps: Iterator<string | number, unknown>, race: AbortController, Socket: SocketClass = WebSocket, hint?: RoomHint,
-  timeoutMs = CONNECT_MS, pending = new Set<string>(),
+  { timeoutMs = () => CONNECT_MS, check, pending = new Set() }: RaceOptions = {},
 ): Promise<OpenSocket> {
   return new Promise((resolve, reject) => {
     let timer: ReturnType<typeof setTimeout> | undefined;
@@ -93,7 +101,8 @@ export function openFirst(
       isPaused = typeof value === "number";
       if (typeof value === "number") return void (timer = setTimeout(next, value, failure));
       timer = setTimeout(next, staggerMs(pending.add(value).size), failure);
-      open(value, race.signal, Socket, timeoutMs, hint).then(
+      const dial = () => open(value, race.signal, Socket, timeoutMs(value), hint);
+      (check?.(value, race.signal, timeoutMs(value))?.then(dial) ?? dial()).then(
         (first) => {
           clearTimeout(timer);
           resolve(first);

@@ -1,8 +1,10 @@
 /** Retry timing of the client: backoff for reconnecting after a lost WebSocket, and delays for repeating a refused join. */
 
+import { stopwatch } from "./palaver-deadline.js";
 import { ConnectionLost, type PalaverError, RequestRefused } from "./palaver-errors.js";
 import { openFirst, RECONNECT_MS, type OpenSocket, type SocketClass } from "./palaver-happy-eyeballs.js";
 import type { RoomHint, Route } from "./palaver-route.js";
+import type { SessionInfo } from "./protocol.js";
 
 /** Maximum random delay of the first attempt, in ms. Many clients may have lost the same node. */
 const INITIAL_JITTER_MS = 100;
@@ -11,6 +13,19 @@ const BACKOFF_MS = 500;
 const BACKOFF_LIMIT_MS = 10_000;
 /** Delay before the addresses that have failed are tried again while attempts at others are still open, in ms. */
 const REDIAL_MS = 2000;
+/** Mean of the longest interval between two attempts at an address while a node may have the seat, in ms. Varies by a quarter. */
+const SEAT_RETRY_MS = 1000;
+/** Time by which a takeover or an overload can prolong a grace period, in ms. */
+const GRACE_EXTENSION_MS = 60_000;
+/** Time before the end of the grace period at which an unanswered attempt at the lost address starts again, in ms. */
+const LAST_CHANCE_MS = 1750;
+/**
+ * Number of failed WebSockets after which a browser delays the next one by more than a second, by its name in the user agent. Chromium
+ * counts per process (websocket_throttler.cc), and Firefox per address (RFC 6455 § 7.2.3).
+ */
+const TOLERATED_FAILURES: Readonly<Record<string, number>> = { Chrome: 12, Firefox: 4 };
+/** Time in which a browser reports that the Content-Security-Policy has blocked a request, in ms. */
+const VIOLATION_MS = 20;
 /** Interval at which a guest asks to be admitted to a locked room, in ms. */
 const KNOCK_MS = 900;
 /** Base delay before a join is repeated after a transient error, in ms. The node may ask for more, up to `RETRY_LIMIT_MS`. */
@@ -47,23 +62,42 @@ export interface ReconnectAttempt {
 
 /**
  * Sequence of reconnection attempts after one lost WebSocket. Call `open` until the session resumes. The backoff applies once per pass over
- * all nodes, not per node.
+ * all nodes, not per node. While a node may have the seat, no delay is much longer than a second.
  */
 export class Reconnector {
   /** End the current pause early, as after a network change. */
   wake = (): void => {};
   #attempt = 0;
   #round = 0;
+  readonly #lostUrl: string;
+  readonly #sinceLossMs = stopwatch();
+  #sinceRoundMs = () => 0;
+  readonly #throttle = new ThrottleGuard();
 
-  /** With `isSilent`, the current node has stopped answering, so other nodes come first. */
+  /**
+   * With `isSilent`, the current node has stopped answering, so other nodes come first. `seat` has the timers of the lost session; the
+   * caller must clear it when a node reports that the session is gone.
+   */
   constructor(
     loss: ConnectionLost, private readonly route: Route, private readonly onAttempt: (attempt: ReconnectAttempt) => void, isSilent = false,
+    public seat: SessionInfo | null = null,
   ) {
+    this.#lostUrl = route.current;
     route.lost(loss, isSilent);
   }
 
-  /** Wait for `ms`, by default for the next backoff, or until `wake` is called. */
-  pause(ms = this.#nextBackoffMs()): Promise<void> {
+  /** Whether the grace period may still run. It starts when a node notices the loss, which can take 2.5 ping intervals. */
+  get #mayHaveSeat(): boolean {
+    return this.seat !== null && this.#sinceLossMs() < 2.5 * this.seat.pingMs + this.seat.graceMs + GRACE_EXTENSION_MS;
+  }
+
+  /** Wait before a refused join is repeated on its socket. An earlier repetition would only meet a rate limit again. */
+  pauseOnSocket({ reason, waitMs }: RequestRefused): Promise<void> {
+    return this.pause(reason === "rate_limited" && waitMs !== null ? waitMs : this.#limit(waitMs ?? this.#nextBackoffMs()));
+  }
+
+  /** Wait for `ms`, or until `wake` is called. */
+  pause(ms: number): Promise<void> {
     return new Promise((resolve) => {
       const timer = setTimeout(resolve, ms);
       this.wake = () => (clearTimeout(timer), resolve());
@@ -80,12 +114,31 @@ export class Reconnector {
   ): Promise<OpenSocket> {
     if (cause.reason === "token_unavailable") this.route.untried = []; // no node is to blame
     const isNewRound = !this.route.untried.length;
-    const waitMs = isNewRound ? this.#nextBackoffMs() : 0;
-    const url = this.#next(cause, waitMs);
     const afterMs = cause instanceof RequestRefused && cause.retry !== "same" ? cause.data.afterMs ?? 0 : 0;
-    if (isNewRound && !race.signal.aborted) await this.pause(waitMs + afterMs);
+    const waitMs = isNewRound ? this.#limit(this.#nextBackoffMs() + afterMs, this.#sinceRoundMs()) : 0;
+    const url = this.#next(cause, waitMs);
+    if (isNewRound && !race.signal.aborted) await this.pause(waitMs);
+    if (isNewRound) this.#sinceRoundMs = stopwatch();
     const pending = new Set<string>();
-    return openFirst(this.#steps(url, cause, pending), race, Socket, await prepare(), RECONNECT_MS, pending);
+    return openFirst(this.#steps(url, cause, pending), race, Socket, await prepare(), {
+      timeoutMs: (url) => this.#timeoutMs(url),
+      check: (...attempt) => (this.#mayHaveSeat && !Socket ? this.#throttle.check(...attempt) : null),
+      pending,
+    });
+  }
+
+  /** Shorten a delay that could cost the seat. `spentMs` has passed since the previous attempt began. */
+  #limit(ms: number, spentMs = 0): number {
+    return this.#mayHaveSeat ? Math.min(ms, Math.max(0, SEAT_RETRY_MS * (0.75 + Math.random() / 2) - spentMs)) : ms;
+  }
+
+  /**
+   * Return the timeout of an attempt. A handshake that a failed proxy has swallowed looks like one in a busy node's queue, so only the
+   * lost address gets a new one, once, while there is still time to resume.
+   */
+  #timeoutMs(url: string): number {
+    const restMs = url === this.#lostUrl && this.seat ? this.seat.graceMs - LAST_CHANCE_MS - this.#sinceLossMs() : 0;
+    return restMs > REDIAL_MS ? Math.min(restMs, RECONNECT_MS) : RECONNECT_MS;
   }
 
   #nextBackoffMs(): number {
@@ -105,8 +158,36 @@ export class Reconnector {
     yield first;
     do {
       while (this.route.untried.length) yield this.#next(cause, 0);
-      if (pending.size) yield REDIAL_MS;
+      if (pending.size) yield this.#mayHaveSeat ? SEAT_RETRY_MS : REDIAL_MS;
       if (pending.size) this.route.beginRound(pending);
     } while (pending.size);
+  }
+}
+
+/** Guard against the delays that browsers impose after failed WebSockets. HTTP requests, which they do not count, find the server first. */
+class ThrottleGuard {
+  #remaining = TOLERATED_FAILURES[/Chrome|Firefox/.exec(globalThis.navigator?.userAgent)?.[0] ?? ""] ?? Infinity;
+  readonly #elapsedMs = stopwatch();
+  /** Time of the next WebSocket without a request before it, in ms. Something may block the requests unnoticed. */
+  #uncheckedAtMs = BACKOFF_LIMIT_MS;
+
+  /** Return null if a WebSocket may be created now. Otherwise return a promise that rejects with ConnectionLost if no server answers. */
+  check(url: string, signal: AbortSignal, timeoutMs: number): Promise<void> | null {
+    if (this.#remaining-- > 0 || globalThis.crossOriginIsolated) return null; // an isolated page gets no opaque responses
+    if (this.#elapsedMs() < this.#uncheckedAtMs) return this.#probe(url, signal, timeoutMs);
+    this.#uncheckedAtMs = 3 * this.#elapsedMs();
+    return null;
+  }
+
+  async #probe(url: string, signal: AbortSignal, timeoutMs: number): Promise<void> {
+    const { origin, pathname } = new URL(url.replace(/^ws/, "http"), globalThis.location?.href);
+    let isForbidden = false;
+    const onViolation = () => (isForbidden = true);
+    addEventListener("securitypolicyviolation", onViolation);
+    const options: RequestInit = { mode: "no-cors", cache: "no-store", signal: AbortSignal.any([signal, AbortSignal.timeout(timeoutMs)]) };
+    const response = await fetch(origin + pathname, options).catch(() => new Promise<null>((done) => setTimeout(done, VIOLATION_MS, null)));
+    removeEventListener("securitypolicyviolation", onViolation);
+    const isWorthDialing = response ? response.status < 500 : isForbidden; // another origin's status reads as 0
+    if (signal.aborted || !isWorthDialing) throw new ConnectionLost(1006);
   }
 }

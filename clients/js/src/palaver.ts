@@ -30,7 +30,7 @@ import { Room, type Leases, type RoomDetails, type LocalPeer, type Peer, type Pr
 import { type RoomHint, Route } from "./palaver-route.js";
 import type { Limits } from "./palaver-subscriptions.js";
 import { UnreliableChannel } from "./palaver-unreliable-channel.js";
-import type { AuthResult, Events, Join, JoinResult, Verbs } from "./protocol.js";
+import type { AuthResult, Events, Join, JoinResult, SessionInfo, Verbs } from "./protocol.js";
 
 export { ConnectionLost, Emitter, PalaverError, PeerRefused, RequestRefused };
 export type { Answering, CallOptions, Leases, Peer, Producer, Saying };
@@ -139,6 +139,7 @@ export class Palaver extends Emitter<ClientEvents> {
   #lateMessages = new LateMessages();
   #ticket: string | null = null;
   #ticketIssuer = "";
+  #session: SessionInfo | null = null;
   #route: Route;
   #joinParams: Omit<JoinRequest, "token" | "wait"> | null = null;
   #heartbeat = new Heartbeat();
@@ -416,9 +417,9 @@ export class Palaver extends Emitter<ClientEvents> {
   /** Open the first socket, unless one is open already. */
   async #connect(room?: string): Promise<void> {
     if (this.#socket) return;
-    const timeoutMs = this.state === "waiting" ? RECONNECT_MS : undefined;
+    const timeoutMs = this.state === "waiting" ? () => RECONNECT_MS : undefined;
     const hint = await this.#prepare(room);
-    await this.#open((race) => openFirst([this.url].values(), race, this.#WebSocket, hint, timeoutMs)).catch(async (lost: ConnectionLost) => {
+    await this.#open((race) => openFirst([this.url].values(), race, this.#WebSocket, hint, { timeoutMs })).catch(async (lost: ConnectionLost) => {
       // After a slow handshake, the diagnosis would only be further work for a busy node.
       throw this.state !== "closed" && lost.code === 1006 && !lost.isSlow ? await diagnoseHandshake(lost, this.url) : lost;
     });
@@ -461,6 +462,7 @@ export class Palaver extends Emitter<ClientEvents> {
       } catch (error) {
         if (!(error instanceof RequestRefused) || error.retry !== "never" || this.#silent?.hasAnswered) throw error;
         if (this.#suspectedEnd) throw this.#suspectedEnd;
+        if (this.#reconnector && error.reason === "not_found") this.#reconnector.seat = null;
         // Another node may not know the ticket, which does not make it invalid at the node that issued it.
         if (this.url === this.#ticketIssuer && error.reason === "not_found") this.#ticket = null; // already used, or expired
       }
@@ -566,7 +568,7 @@ export class Palaver extends Emitter<ClientEvents> {
       if (this.#silent && this.state === "joined") this.#silent.attempt = attempt;
       else this.#setState("reconnecting", attempt);
     };
-    const reconnector = (this.#reconnector = new Reconnector(loss, this.#route, onAttempt, isSilent));
+    const reconnector = (this.#reconnector = new Reconnector(loss, this.#route, onAttempt, isSilent, this.#ticket ? this.#session : null));
     const isStopped = () => this.#reconnector !== reconnector;
     while (!isStopped()) {
       try {
@@ -580,10 +582,10 @@ export class Palaver extends Emitter<ClientEvents> {
         this.#route.sent(error);
         this.#announceSilence();
         const isFull = error.reason === "limit"; // another node may have space, or this one later
-        const isFinal = error.final || (error.retry === "never" && !isFull && !this.#route.refused());
+        const isFinal = error.final || (error.retry === "never" && !isFull && !this.#route.refused(error.reason));
         if (isStopped()) return; // a listener has left the room
         this.#needsOtherNode ||= error.retry !== "same" && !(error instanceof ConnectionLost) && error.reason !== "token_unavailable";
-        if (error.retry === "same") await reconnector.pause(error.waitMs ?? undefined);
+        if (error.retry === "same") await reconnector.pauseOnSocket(error);
         else this.#dropSocket(1000);
         if (isFinal && this.#silent) await reconnector.pause(SILENCE_MS);
         if (isFinal && !isStopped()) this.#end(error);
@@ -634,6 +636,7 @@ export class Palaver extends Emitter<ClientEvents> {
       const parsed = JSON.parse(data);
       for (const message of Array.isArray(parsed) ? parsed : [parsed]) {
         if (!this.#isInUse(socket)) return; // the previous message has closed the socket
+        if (message.method === "socketKeepalive" && message.params?.nodes) this.#route.setClusterUrls(message.params.nodes);
         if (message.method === "socketKeepalive") continue;
         if (message.method === "socketReset") this.#onReset(socket, message.params.reason);
         else if (message.method === "socketClosing") this.#dropSocket(message.params.code, message.params.reason, socket);
@@ -697,7 +700,7 @@ export class Palaver extends Emitter<ClientEvents> {
 
   #onJoined(reply: JoinResult): void {
     [this.#needsOtherNode, this.#joinMs] = [false, REQUEST_MS];
-    [this.#ticket, this.#ticketIssuer] = [reply.session.ticket, this.url];
+    [this.#ticket, this.#ticketIssuer, this.#session] = [reply.session.ticket, this.url, reply.session];
     [this.#mayReplaceItself, this.#suspectedEnd, this.#doubtsCloseCodes] = [false, null, Boolean(reply.session.confirmsEnds)];
     this.#previous = { ticket: this.#ticket, lastSeq: 0, epoch: reply.room.epoch, joinedAt: reply.you.joinedAt ?? null };
     this.#takeSilent()?.close(4003);

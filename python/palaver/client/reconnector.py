@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Awaitable, Callable, Coroutine, Iterator
+from collections.abc import Awaitable, Callable, Coroutine, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
@@ -13,6 +13,7 @@ from palaver.client.events import Event
 from palaver.client.node_selector import NodeSelector
 from palaver.client.websocket import SessionSocket
 from palaver.protocol.close_codes import CloseCode
+from palaver.timeouts import timeout_after
 
 FIRST_ATTEMPT_JITTER_SECONDS = 0.1
 """Maximum random delay of the first attempt, in seconds, because many clients may have lost the same node."""
@@ -25,6 +26,12 @@ STAGGER_SECONDS = 0.3
 """Delay before the next node is tried in parallel, in seconds. A healthy node has usually answered by then."""
 REDIAL_SECONDS = 2.0
 """Delay before the URLs that have failed are tried again while attempts at others are still open, in seconds."""
+SEAT_RETRY_SECONDS = 1.0
+"""Mean of the longest interval between two attempts at a URL while a node may have the seat, in seconds. Varies by a quarter."""
+GRACE_EXTENSION_SECONDS = 60.0
+"""Time by which a takeover or an overload can prolong a grace period, in seconds."""
+LAST_CHANCE_SECONDS = 1.75
+"""Time before the end of the grace period at which an unanswered attempt at the lost URL starts again, in seconds."""
 KNOCK_SECONDS = 0.9
 """Interval at which a guest asks to be admitted to a locked room, in seconds."""
 RETRY_SECONDS = 3.0
@@ -83,7 +90,7 @@ class Reconnector:
     """Sequence of reconnection attempts after one lost WebSocket.
 
     The caller must report the loss to `nodes`, and then call `open` until the session continues. `open` backs off once per round
-    over all nodes, not per node.
+    over all nodes, not per node. While a node may have the seat, no delay is much longer than a second.
     """
 
     nodes: NodeSelector
@@ -93,6 +100,44 @@ class Reconnector:
     rng: random.Random
     attempts: int = 0
     rounds: int = 0
+    seat: Mapping[str, Any] | None = None
+    """`session` of the last join's result. The caller must clear it when a node reports that the session is gone."""
+
+    def __post_init__(self) -> None:
+        self._now = asyncio.get_running_loop().time
+        self._lost_url = self.nodes.current
+        self._lost_at = self._round_began_at = self._now()
+
+    @property
+    def _may_have_seat(self) -> bool:
+        """Whether the grace period may still run. It starts when a node notices the loss, which can take 2.5 ping intervals."""
+        if self.seat is None:
+            return False
+        seconds: float = (2.5 * self.seat["pingMs"] + self.seat.get("graceMs", 0)) / 1000 + GRACE_EXTENSION_SECONDS
+        return self._now() - self._lost_at < seconds
+
+    def seconds_on_socket(self, refusal: RequestRefused) -> float:
+        """Return the delay before a refused join is repeated on its socket. An earlier one would only meet a rate limit again."""
+        if refusal.wait is None:
+            return self._limit(self.next_backoff())
+        return refusal.wait if refusal.reason == "rate_limited" else self._limit(refusal.wait)
+
+    def _limit(self, seconds: float, spent: float = 0.0) -> float:
+        """Shorten a delay that could cost the seat. `spent` seconds have passed since the previous attempt began."""
+        if not self._may_have_seat:
+            return seconds
+        return min(seconds, max(0.0, SEAT_RETRY_SECONDS * (0.75 + self.rng.random() / 2) - spent))
+
+    def _timeout(self, url: str) -> float | None:
+        """Return the timeout of an attempt, in seconds, or None for that of `connect`.
+
+        A handshake that a failed proxy has swallowed looks like one in a busy node's queue, so only the lost URL gets a new one,
+        once, while there is still time to resume.
+        """
+        if url != self._lost_url or self.seat is None:
+            return None
+        rest: float = self._lost_at + self.seat.get("graceMs", 0) / 1000 - LAST_CHANCE_SECONDS - self._now()
+        return rest if rest > REDIAL_SECONDS else None
 
     async def open(self, cause: ClientError, get_token: Callable[[], Awaitable[str]]) -> SessionSocket:
         """Get a token, and return a socket to the first node that answers. `cause` is the previous error. Raise ClientError."""
@@ -101,6 +146,8 @@ class Reconnector:
             self.nodes.begin_round()
             is_delayed = isinstance(cause, RequestRefused) and cause.retry != "same"
             wait = self.next_backoff() + (_requested_seconds(cause) if is_delayed else 0.0)
+            wait = self._limit(wait, self._now() - self._round_began_at)
+            self._round_began_at = self._now() + wait
         url = self._next_url(cause, wait)
         await asyncio.sleep(wait)
         await get_token()
@@ -115,7 +162,10 @@ class Reconnector:
         async def attempt(url: str) -> SessionSocket:
             pending.add(url)
             try:
-                return await self.connect(url)
+                async with timeout_after(self._timeout(url)):
+                    return await self.connect(url)
+            except TimeoutError:
+                raise ConnectionLost(1006, f"cannot connect to {url}: no answer in time") from None
             finally:
                 pending.remove(url)
 
@@ -124,7 +174,7 @@ class Reconnector:
             while self.nodes.untried:
                 yield attempt(self._next_url(cause, 0.0))
             if pending:
-                yield REDIAL_SECONDS
+                yield SEAT_RETRY_SECONDS if self._may_have_seat else REDIAL_SECONDS
             if not pending:
                 return
             self.nodes.begin_round(pending)

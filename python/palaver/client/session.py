@@ -144,6 +144,9 @@ class Session:
         self.unreliable_channel = UnreliableChannel(self._emit)
         self._ticket: str | None = None
         self._ticket_url = self.url
+        self._seat: dict[str, Any] | None = None
+        """`session` of the last join's result."""
+        self._reconnector: Reconnector | None = None
         self.last_seq = 0
         """Sequence number of the last event that the client has received."""
         self._last_message_at = 0.0
@@ -262,6 +265,8 @@ class Session:
                     raise
                 if self._suspected_end is not None:
                     raise self._suspected_end from None
+                if self._reconnector is not None and error.reason == "not_found":
+                    self._reconnector.seat = None
                 if self.url == self._ticket_url and error.reason == "not_found":  # another node may not know the ticket
                     self._ticket = None  # the ticket was used already, or has expired
         await self._join(params | {"keepWaiting": True} if keep_waiting else params)
@@ -396,7 +401,7 @@ class Session:
     # --- joining ---
 
     def _on_joined(self, reply: dict[str, Any]) -> None:
-        self._ticket, self._ticket_url = reply["session"]["ticket"], self.url
+        self._ticket, self._ticket_url, self._seat = reply["session"]["ticket"], self.url, reply["session"]
         self._may_replace_itself, self._suspected_end = False, None
         self._doubts_close_codes = self._may_reconnect and reply["session"].get("confirmsEnds", False)
         epoch, joined_at = reply["room"]["epoch"], reply["you"].get("joinedAt")
@@ -551,6 +556,8 @@ class Session:
                     self._on_connection_lost(connection, ConnectionLost(params["code"], params["reason"]))
                 elif message.method != KEEPALIVE_METHOD:
                     self._handle_message(message)
+                elif message.params and "nodes" in message.params:
+                    self._nodes.set_cluster_urls(message.params["nodes"])
         except (ValueError, KeyError, TypeError, AttributeError) as error:
             _log.warning("%s sent a message that breaks the protocol: %r", self.url, error)
             connection.socket.close(CloseCode.PROTOCOL_ERROR, "not a message of this protocol")
@@ -733,7 +740,10 @@ class Session:
     async def _reconnect(self, loss: ConnectionLost, *, is_silent: bool = False) -> None:
         cause: ClientError = loss
         self._nodes.lost(loss, is_silent=is_silent)
-        reconnector = Reconnector(self._nodes, self._connect, self._on_attempt, self._rng)
+        seat = self._seat if self._ticket else None
+        reconnector = self._reconnector = Reconnector(
+            self._nodes, self._connect, self._on_attempt, self._rng, seat=seat
+        )
         while True:
             try:
                 if self._socket is None:
@@ -751,7 +761,7 @@ class Session:
                 return
             self._announce_silence(self._silent)
             if isinstance(cause, RequestRefused) and cause.retry == "same":
-                await self._wait_on_socket(reconnector.next_backoff() if cause.wait is None else cause.wait)
+                await self._wait_on_socket(reconnector.seconds_on_socket(cause))
                 continue
             self._needs_other_node |= isinstance(cause, RequestRefused | RequestTimeout)
             connection, self._socket = self._socket, None
@@ -772,7 +782,7 @@ class Session:
             not isinstance(error, RequestRefused) or error.reason == "limit"
         ):  # another node may have space, or this one later
             return False
-        return error.retry == "never" and not self._nodes.refused()
+        return error.retry == "never" and not self._nodes.refused(error.reason)
 
     async def _wait_on_socket(self, seconds: float) -> None:
         """Wait before a refused join is repeated. Stop early if the node goes away, because the delay is for that node only."""

@@ -12,7 +12,8 @@ RESET_METHOD: Final = "socketReset"
 CLOSING_METHOD: Final = "socketClosing"
 """Notification of a final close code, for clients that offer RESET_SUBPROTOCOL. Proxies may lose or replace the CLOSE frame."""
 KEEPALIVE_METHOD: Final = "socketKeepalive"
-"""Notification by which a node shows that it is alive, on a socket that is quiet or that the node is too busy to read."""
+"""Notification by which a node shows that it is alive, on a socket that is quiet or that the node is too busy to read. Has
+`nodes` after the cluster has gained a node."""
 
 
 class CloseCode(IntEnum):

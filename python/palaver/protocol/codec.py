@@ -12,7 +12,7 @@ from __future__ import annotations
 import re
 import struct
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from itertools import chain
 from types import ModuleType
 from typing import Any, Final, TypeVar
@@ -524,3 +524,8 @@ def codec_of(frame: bytes) -> Codec:
 _KEEPALIVE: Final = {"jsonrpc": "2.0", "method": KEEPALIVE_METHOD, "params": {}}
 KEEPALIVE_FRAMES: Final = JSON.frame(msgspec.json.encode(_KEEPALIVE)), MSGPACK.frame(msgspec.msgpack.encode(_KEEPALIVE))
 """Frames of the keepalive notification, indexed by whether the client's frames are binary."""
+
+
+def encode_nodes(urls: Sequence[str], *, is_binary: bool) -> bytes:
+    """Return the keepalive notification that gives a client new URLs for its failover."""
+    return (msgspec.msgpack if is_binary else msgspec.json).encode(_KEEPALIVE | {"params": {"nodes": urls}})

@@ -90,8 +90,10 @@ class NodeRoster:
         A single URL counts, because a client may be connected to a node that is not listed, such as a starting or draining one.
         """
         self.cut_off_urls: tuple[str, ...] = ()
-        """Part of `failover_urls` that leads to lost nodes. Empty while more nodes are reachable than lost. Otherwise this node
-        may be the one that is cut off, and its clients may still reach the others."""
+        """Part of `failover_urls` that leads to lost or stopped nodes. Empty while more nodes are reachable than lost. Otherwise
+        this node may be the one that is cut off, or the next to stop, and its clients may still reach the others."""
+        self._offered_urls: dict[NodeIncarnation, str] = {}
+        """WebSocket URLs of the linked members that accept clients, or did so before a drain."""
         self._lost_urls: dict[str, float] = {}
         """Times of the losses, by the WebSocket URL of the lost node, oldest first."""
         self.spans_regions = False
@@ -315,9 +317,9 @@ class NodeRoster:
             self._relink_deadlines[member.node] = self.clock() + RELINK_SECONDS
         is_closed = has_ended and not is_young
         status = self._statuses.pop(member)
-        if status.weight and status.client_url:
-            self._lost_urls[status.client_url] = now = self.clock()
-            self.later(LOST_URL_SECONDS, partial(self._forget_lost_url, status.client_url, now))
+        if url := self._offered_urls.pop(member, ""):
+            self._lost_urls[url] = now = self.clock()
+            self.later(LOST_URL_SECONDS, partial(self._forget_lost_url, url, now))
         if status.weight or member.node in self.returning:
             (self.closed_at if is_closed else self.lost_at)[member.node] = self.clock()
         self.returning.pop(member.node, None)
@@ -352,6 +354,8 @@ class NodeRoster:
             status = replace(status, lost_nodes={})
         if status.requires_app:
             self._require_app()
+        if status.weight:
+            self._offered_urls[member] = status.client_url
         before, self._statuses[member] = self._statuses[member], status
         self._status_changed(before, status)
         if status.id_slot == self._own_status.id_slot and (not self.is_settled or self.links.me > member):

@@ -577,6 +577,9 @@ class DeferredRoomRouter:
     def has(self, connection: Connection) -> bool:
         return connection.id in (self._pending if self.router is None else self.router.proxies)
 
+    def connections(self) -> list[Connection]:
+        return [] if self.router is None else self.router.proxies.connections()
+
     def received_together(self, connection: Connection, messages: list[bytes]) -> None:
         if self.router is not None:
             self.router.proxies.received_together(connection, messages)

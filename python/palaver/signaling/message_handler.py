@@ -19,10 +19,10 @@ from palaver.observe import Histogram
 from palaver.observe.histogram import JOIN_SECONDS
 from palaver.observe.logs import trace_context
 from palaver.protocol.close_codes import CloseCode
-from palaver.protocol.codec import JSON, KEEPALIVE_FRAMES, MSGPACK, Codec
+from palaver.protocol.codec import JSON, KEEPALIVE_FRAMES, MSGPACK, Codec, encode_nodes
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.conversation import SendMessage
-from palaver.protocol.methods.session import Join
+from palaver.protocol.methods.session import MAX_NODES, Join
 from palaver.protocol.methods.transport import IceCandidate, SdpAnswer, SdpOffer
 from palaver.protocol.request import Envelope, Request, UndecodableRequest
 from palaver.protocol.types import Params
@@ -54,6 +54,7 @@ from palaver.signaling.message import (
 from palaver.signaling.ports import (
     GOING_AWAY,
     GOING_AWAY_SECONDS,
+    SOCKET_LOST,
     SOCKET_NODE_LOST,
     ClientForwarder,
     Connection,
@@ -62,6 +63,7 @@ from palaver.signaling.ports import (
     RoomDirectory,
     RoomOwnedByOtherNode,
     Tracer,
+    accepts_keepalives,
     check_connection,
     is_pausable,
 )
@@ -72,6 +74,8 @@ log = logging.getLogger(__name__)
 FAST_PATH_METHODS: Final = RELAYED | {"heartbeat"}
 """Methods whose success in Python gives a connection the native fast path. A `sendMessage` or an offer to a peer does so
 before it is handled, and the join of a peer-to-peer call with its reply."""
+ANNOUNCEMENTS_PER_TICK: Final = 500
+"""Number of clients that are told of a new node in one tick of 50 ms. Their writes take about 10 ms."""
 NEWCOMERS: Final = "\0newcomers"
 """Name of the queue of the joins that arrive when the budget of a turn is spent. No room has such a name."""
 WAITING_JOINS: Final = "\0joins"
@@ -130,6 +134,10 @@ class SignalingMessageHandler:
         self._callers: dict[int, ClientConnectionState] = {}
         self._keepalives: OrderedDict[ClientConnectionState, float] = OrderedDict()
         """Clients whose sockets were paused for a backlog, with the times of their next keepalives, earliest first."""
+        self._failover_urls: tuple[str, ...] = ()
+        """Result of `ClientForwarder.failover_urls` at the previous tick."""
+        self._uninformed: list[Connection] = []
+        """Connections that have yet to be told of a new node."""
         self._entry_points: dict[str, Callable[[Message], Outcome]] = {
             "join": self.handle_join,
             "sdpOffer": self.handle_offer,
@@ -250,6 +258,8 @@ class SignalingMessageHandler:
 
     def disconnected(self, connection: Connection, code: int) -> None:
         """Handle a closed socket. The participant stays in the room for the grace period."""
+        if code == GOING_AWAY and is_pausable(connection):
+            code = SOCKET_LOST
         caller = self._callers.get(connection.id)
         if caller is None:
             assert self.forwarding is not None, "the connection was not passed to connected(), or has ended"
@@ -393,6 +403,26 @@ class SignalingMessageHandler:
             caller.connection.send_frame(KEEPALIVE_FRAMES[caller.connection.binary])
             if caller.backlog is not None:
                 keepalives[caller] = now + KEEPALIVE_SECONDS
+
+    def announce_nodes(self) -> None:
+        """Send a new node's URL to the clients with sockets here, who need it if this node stops next. Call at every tick.
+
+        The loss of a node can wait for the heartbeats, and so can a new node if the clients' lists are full.
+        """
+        if self.forwarding is None:
+            return
+        before, urls = self._failover_urls, self.forwarding.failover_urls()
+        self._failover_urls = urls
+        if urls is not before and len(before) < MAX_NODES and not set(urls).issubset(before):
+            self._uninformed = [
+                caller.connection for caller in self._callers.values() if caller.session.room is not None
+            ]
+            self._uninformed += self.forwarding.connections()
+        for connection in self._uninformed[:ANNOUNCEMENTS_PER_TICK]:
+            if accepts_keepalives(connection):
+                nodes = self.forwarding.sort_by_distance(connection, self.directory.nodes(connection.host))
+                connection.send(encode_nodes(nodes[:MAX_NODES], is_binary=connection.binary))
+        del self._uninformed[:ANNOUNCEMENTS_PER_TICK]
 
     def _handle_backlog(self, caller: ClientConnectionState, backlog: ClientBacklog) -> Steps:
         """Handle a client's waiting messages, including those sent just before the connection ended, and then that end."""

@@ -293,6 +293,7 @@ class SignalingPlane:
         self.is_behind = self._kept_up_at < now or pressure.does_member_delay_resumes
         self.messages.fast_paths.set_behind(self.is_behind)
         self.messages.send_keepalives()
+        self.messages.announce_nodes()
         self.delays_resumes = self.is_changing_workers or now - self._kept_up_at >= RESUME_DELAY_SECONDS
         if self.delays_resumes or pressure.does_member_delay_resumes:
             sessions.resumes_delayed_at = now

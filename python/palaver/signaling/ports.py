@@ -55,10 +55,10 @@ class MediaUnavailable(PalaverError):
 SOCKET_LOST: Final = 1006
 """Close code of a connection lost without a CLOSE frame (RFC 6455 § 7.1.5)."""
 GOING_AWAY: Final = 1001
-"""Close code of a browser that has left the page (RFC 6455 § 7.4.1). A busy browser may unload a page before `leave` is sent."""
+"""Close code with which a door reports a client that will not return (RFC 6455 § 7.4.1). From a socket of Palaver's protocol, the
+code counts as SOCKET_LOST, because a proxy that restarts sends it, too."""
 GOING_AWAY_SECONDS: Final = 3.0
-"""Maximum grace period after GOING_AWAY, in seconds. A restarting proxy may send this code, too; its
-clients reconnect within a second."""
+"""Maximum grace period after GOING_AWAY, in seconds."""
 SOCKET_NODE_LOST: Final = 0
 """Pseudo close code for clients whose WebSocket is at another node that has stopped responding."""
 
@@ -364,6 +364,9 @@ class ClientForwarder(ClusterLosses, Protocol):
 
     def has(self, connection: Connection) -> bool:
         """Return whether a connection is being forwarded."""
+
+    def connections(self) -> list[Connection]:
+        """Return the connections that are being forwarded."""
 
     def received_together(self, connection: Connection, messages: list[bytes]) -> None: ...
 

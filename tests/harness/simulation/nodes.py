@@ -220,6 +220,8 @@ class Node:
         if self.runs:
             if self.pressure is not None:
                 self.plane.update_pressure(self.pressure)
+            else:
+                self.plane.messages.announce_nodes()
             if self.router.may_read():
                 self.plane.sessions.advance(self.clock.now)
                 self.plane.messages.finish_waiting_joins()

@@ -9,7 +9,7 @@ const refusal = (reason, retry, more) => ({ error: { code: -32032, message: reas
 const turn = () => new Promise((resolve) => setImmediate(resolve));
 
 /** A client of node A, and the nodes that it can reach. Tests replace entries of `answers` and `handshakeMs`. */
-function setUp(t, nodes = []) {
+function setUp(t, nodes = [], home = A) {
   t.mock.timers.enable({ apis: ["setTimeout", "Date"] });
   t.mock.method(performance, "now", () => Date.now());
   t.mock.method(Math, "random", () => 0);
@@ -63,7 +63,7 @@ function setUp(t, nodes = []) {
     }
   }
 
-  const client = new Palaver(A, { WebSocket });
+  const client = new Palaver(home, { WebSocket });
   const states = [];
   client.on("state", ({ state }) => state !== states.at(-1) && states.push(state));
   /** Advance the clock by `ms`, or until `isDone`. */
@@ -232,8 +232,69 @@ test("a client dials few of eight busy nodes, and none twice", async (t) => {
 
 test("an attempt stays in a busy node's queue while the lost node is tried again", async (t) => {
   const times = await dialTimes(t, [B], { [B]: 15_000 });
-  assert.deepEqual([times(B), times(A).slice(0, 3)], [[0], [0, 2300, 4300]]);
+  assert.deepEqual([times(B), times(A).slice(0, 3)], [[0], [0, 1300, 2300]]);
 });
+
+/** A joined client that draws the longest delays. `isBack` tells whether it has returned after `lose`. */
+async function unlucky(t, nodes) {
+  const world = setUp(t, nodes);
+  await world.join();
+  Math.random.mock.mockImplementation(() => 0.999);
+  world.sockets[0].close(1006);
+  return { ...world, isBack: () => world.states.length > 2 && world.client.state === "joined" };
+}
+
+const OUTAGES = {
+  "refused connections": ({ handshakeMs }) => (handshakeMs[A] = handshakeMs[B] = -1),
+  "refused connections beside a silent node": ({ handshakeMs }) => Object.assign(handshakeMs, { [A]: -1, [B]: Infinity }),
+  "refusals that name other nodes": ({ answers }) => (answers.join = () => refusal("unavailable", "elsewhere", { afterMs: 5000 })),
+  "refusals with a long delay": ({ answers }) => (answers.join = () => refusal("unavailable", "same", { afterMs: 5000 })),
+  "refusals without a delay": ({ answers }) => (answers.join = () => refusal("internal", "same")),
+};
+for (const [name, begin] of Object.entries(OUTAGES))
+  for (const seconds of [1, 4, 8, 33, 90])
+    test(`a client resumes within 2 s after ${seconds} s of ${name}`, async (t) => {
+      const world = await unlucky(t, [B]);
+      begin(world);
+      await world.pass(seconds * 1000);
+      [world.handshakeMs[A], world.answers.join] = [0, (params) => world.joined(params)];
+      await world.pass(2000, world.isBack);
+      assert.ok(world.isBack());
+    });
+
+test("a handshake that a proxy has swallowed is repeated once before the grace period ends", async (t) => {
+  const { sockets, handshakeMs, pass, isBack } = await unlucky(t);
+  handshakeMs[A] = Infinity;
+  await pass(8000);
+  handshakeMs[A] = 0;
+  await pass(1000, isBack);
+  assert.deepEqual([isBack(), sockets.length], [true, 3]);
+});
+
+test("a client backs off once its seat is gone", async (t) => {
+  const { sockets, answers, pass } = await unlucky(t);
+  answers.join = ({ resume }) => refusal(resume ? "not_found" : "limit", "never");
+  await pass(30_000);
+  assert.equal(sockets.length, 1 + 7);
+});
+
+test("a client backs off after the longest grace period", async (t) => {
+  const { sockets, handshakeMs, pass } = await unlucky(t);
+  handshakeMs[A] = -1;
+  await pass(97_000);
+  const before = sockets.length;
+  await pass(30_000);
+  assert.equal(sockets.length - before, 3);
+});
+
+for (const [home, node, expected] of JSON.parse(readFileSync(new URL("node-urls.json", import.meta.url), "utf-8")))
+  test(`a client of ${home} that is told of ${node} continues at ${expected}`, async (t) => {
+    const { client, sockets, pass, join } = setUp(t, [], home);
+    await join();
+    sockets[0].onclose({ code: 4001, reason: node });
+    await pass(200);
+    assert.deepEqual([client.state, client.url], ["joined", expected]);
+  });
 
 const BUSY = refusal("unavailable", "same", { afterMs: 1000, busy: true });
 

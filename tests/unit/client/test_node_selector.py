@@ -1,5 +1,9 @@
 from __future__ import annotations
 
+import json
+import time
+from pathlib import Path
+
 import pytest
 
 from harness.processes.settings import KEY_ID, SECRET
@@ -111,6 +115,27 @@ def test_client_keeps_reconnecting_after_a_refusal_by_a_node_outside_the_cluster
     assert route.next() == stranger
     assert route.refused()
     assert tries(route, 2) == [HOME, B]
+
+
+@pytest.mark.parametrize(
+    ("home", "node", "expected"), json.loads(Path(__file__).with_name("node-urls.json").read_text("utf-8"))
+)
+def test_other_nodes_get_the_login_of_the_url_unless_they_lack_its_tls(home: str, node: str, expected: str) -> None:
+    route = NodeSelector(home)
+    route.lost(ConnectionLost(4001, node))
+    assert route.next() == expected
+
+
+def test_client_keeps_the_two_latest_former_nodes_for_an_hour(monkeypatch: pytest.MonkeyPatch) -> None:
+    route, urls = NodeSelector(HOME), [f"wss://{name}/v1" for name in "wxyz"]
+    for url in urls:
+        route.set_cluster_urls([url])
+    route.lost(ConnectionLost(1006))
+    assert tries(route, 5) == [HOME, urls[3], urls[2], urls[1], HOME]
+    later = time.monotonic() + 3601
+    monkeypatch.setattr(time, "monotonic", lambda: later)
+    route.lost(ConnectionLost(1006))
+    assert tries(route, 3) == [HOME, urls[3], HOME]
 
 
 def test_room_hint_is_escaped_like_that_of_the_browser_client() -> None:

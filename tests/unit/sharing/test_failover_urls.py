@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import pairwise
 from typing import Any
 
 import pytest
@@ -9,6 +10,7 @@ import pytest
 from harness.simulation import nodes
 from harness.simulation.nodes import Cluster, MediaCluster, WaitingClient
 from harness.simulation.simulated_calls import SimulatedMeeting
+from palaver.protocol.close_codes import KEEPALIVE_METHOD
 from palaver.sharing.router import RoomRouter
 
 
@@ -26,6 +28,21 @@ def nodes_have_urls(monkeypatch: pytest.MonkeyPatch) -> None:
 
 class WaitingCluster(Cluster):
     client = WaitingClient
+
+
+class ListeningClient(WaitingClient):
+    accepts_keepalives = True
+    announced: list[str] | None = None
+
+    def _see(self, event: dict[str, Any]) -> None:
+        if event["method"] == KEEPALIVE_METHOD:
+            self.announced = event["params"].get("nodes", self.announced)
+        else:
+            super()._see(event)
+
+
+class ListeningCluster(Cluster):
+    client = ListeningClient
 
 
 def failover_urls(cluster: Cluster, home: str) -> list[str]:
@@ -87,6 +104,32 @@ def test_failover_url_of_a_lost_node_is_dropped_at_once_by_a_majority_and_later_
     assert failover_urls(cluster, "a") == [url("a"), url("b")]
     cluster.advance(3.0)
     assert failover_urls(cluster, "a") == []
+
+
+def test_only_other_node_stays_listed_last_after_its_drain() -> None:
+    cluster = WaitingCluster("a", "b")
+    cluster.nodes["b"].router.roster.set_status(weight=0, media_capacity=0)
+    cluster.advance(0.5)
+    cluster.kill("b")
+    cluster.advance(3.0)
+    assert cluster.connect_at("a").join(token=cluster.token("alice")).get("nodes") == [url("a"), url("b")]
+
+
+def test_new_node_is_announced_to_local_and_forwarded_clients_in_portions(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("palaver.signaling.message_handler.ANNOUNCEMENTS_PER_TICK", 2, raising=False)
+    cluster = ListeningCluster("a", "b")
+    cluster.advance(0.5)
+    people = [cluster.enter_at("ab"[n % 2], f"person {n}", binary=n % 3 == 0) for n in range(12)]
+    stranger, plain = cluster.connect_at("a"), cluster.enter_at("a", "plain")
+    plain.accepts_keepalives = False
+    cluster.start("c")
+    counts = [0]
+    for _ in range(100):
+        cluster.advance(0.01)
+        counts.append(sum(person.announced is not None for person in people))
+    assert max(later - earlier for earlier, later in pairwise(counts)) <= 4
+    assert [sorted(person.announced or ()) for person in people] == 12 * [[url("a"), url("b"), url("c")]]
+    assert (stranger.announced, plain.announced) == (None, None)
 
 
 def test_failover_urls_of_the_clients_own_region_come_first() -> None:

@@ -147,8 +147,7 @@ def test_disconnect_is_announced_after_two_seconds_and_expires_after_the_grace_p
         stage.connect(bearer=stage.token("bob")).resume(bob)
 
 
-def test_close_code_1001_shortens_the_grace_period_to_three_seconds(stage: Stage) -> None:
-    """It may have had no time to send `leave`."""
+def test_close_code_1001_from_a_door_shortens_the_grace_period_to_three_seconds(stage: Stage) -> None:
     alice, bob = stage.enter("alice"), stage.enter("bob")
     alice.take()
     bob.lose(1001)

@@ -18,12 +18,19 @@ export interface OpenSocket {
     url: string;
     socket: Socket;
 }
+export interface RaceOptions {
+    /** Return the timeout of an attempt at an address, in ms. */
+    timeoutMs?: ((url: string) => number) | undefined;
+    /** Return a check that must succeed before a WebSocket to an address is created, or null for none. */
+    check?: (url: string, signal: AbortSignal, timeoutMs: number) => Promise<void> | null;
+    /** Set that receives the addresses of the open attempts. */
+    pending?: Set<string>;
+}
 /**
  * Open a WebSocket to the first address in `steps` that answers. The next attempt starts when one fails, or after `staggerMs` without an
  * answer. A number in `steps` is a pause in ms, which ends early if all attempts have failed. Reject with the last error if all attempts
  * fail. Aborting `race` cancels all attempts; the winner aborts `race` to cancel the others.
  *
  * `steps` must start with an address. The caller must set the listeners of the socket at once. `hint` is added to each address.
- * `pending` receives the addresses of the open attempts.
  */
-export declare function openFirst(steps: Iterator<string | number, unknown>, race: AbortController, Socket?: SocketClass, hint?: RoomHint, timeoutMs?: number, pending?: Set<string>): Promise<OpenSocket>;
+export declare function openFirst(steps: Iterator<string | number, unknown>, race: AbortController, Socket?: SocketClass, hint?: RoomHint, { timeoutMs, check, pending }?: RaceOptions): Promise<OpenSocket>;

@@ -40,7 +40,7 @@ function open(url, signal, Socket, timeoutMs, hint) {
         socket.onclose = ({ code, reason }) => fail(code, reason);
     });
 }
-function openFirst(steps, race, Socket = WebSocket, hint, timeoutMs = CONNECT_MS, pending = new Set()) {
+function openFirst(steps, race, Socket = WebSocket, hint, { timeoutMs = () => CONNECT_MS, check, pending = new Set() } = {}) {
     return new Promise((resolve, reject) => {
         let timer;
         let isPaused = false;
@@ -57,7 +57,8 @@ function openFirst(steps, race, Socket = WebSocket, hint, timeoutMs = CONNECT_MS
             if (typeof value === "number")
                 return void (timer = setTimeout(next, value, failure));
             timer = setTimeout(next, staggerMs(pending.add(value).size), failure);
-            open(value, race.signal, Socket, timeoutMs, hint).then((first) => {
+            const dial = () => open(value, race.signal, Socket, timeoutMs(value), hint);
+            (check?.(value, race.signal, timeoutMs(value))?.then(dial) ?? dial()).then((first) => {
                 clearTimeout(timer);
                 resolve(first);
                 race.abort();

@@ -1,7 +1,8 @@
 /** Retry timing of the client: backoff for reconnecting after a lost WebSocket, and delays for repeating a refused join. */
-import { ConnectionLost, type PalaverError } from "./palaver-errors.js";
+import { ConnectionLost, type PalaverError, RequestRefused } from "./palaver-errors.js";
 import { type OpenSocket, type SocketClass } from "./palaver-happy-eyeballs.js";
 import type { RoomHint, Route } from "./palaver-route.js";
+import type { SessionInfo } from "./protocol.js";
 /** Return the delay before a client with `wait: true` repeats a failed join, in ms, or null if the error is permanent. */
 export declare function joinRetryMs(error: any): number | null;
 /** An attempt to reconnect: its number, the delay before it, the error that caused it, and the address. */
@@ -13,18 +14,24 @@ export interface ReconnectAttempt {
 }
 /**
  * Sequence of reconnection attempts after one lost WebSocket. Call `open` until the session resumes. The backoff applies once per pass over
- * all nodes, not per node.
+ * all nodes, not per node. While a node may have the seat, no delay is much longer than a second.
  */
 export declare class Reconnector {
     #private;
     private readonly route;
     private readonly onAttempt;
+    seat: SessionInfo | null;
     /** End the current pause early, as after a network change. */
     wake: () => void;
-    /** With `isSilent`, the current node has stopped answering, so other nodes come first. */
-    constructor(loss: ConnectionLost, route: Route, onAttempt: (attempt: ReconnectAttempt) => void, isSilent?: boolean);
-    /** Wait for `ms`, by default for the next backoff, or until `wake` is called. */
-    pause(ms?: number): Promise<void>;
+    /**
+     * With `isSilent`, the current node has stopped answering, so other nodes come first. `seat` has the timers of the lost session; the
+     * caller must clear it when a node reports that the session is gone.
+     */
+    constructor(loss: ConnectionLost, route: Route, onAttempt: (attempt: ReconnectAttempt) => void, isSilent?: boolean, seat?: SessionInfo | null);
+    /** Wait before a refused join is repeated on its socket. An earlier repetition would only meet a rate limit again. */
+    pauseOnSocket({ reason, waitMs }: RequestRefused): Promise<void>;
+    /** Wait for `ms`, or until `wake` is called. */
+    pause(ms: number): Promise<void>;
     /**
      * Open a WebSocket to the next node that answers, after a backoff if all nodes were tried. `cause` is the error of the previous attempt.
      * Aborting `race` cancels the connection attempts. `Socket` replaces the global WebSocket class. `prepare` gets a token after

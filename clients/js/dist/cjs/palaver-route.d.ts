@@ -25,8 +25,8 @@ export declare function withRoomHint(url: string, { room, spreads }?: RoomHint):
  *
  * A node that shuts down names other nodes: the client tries the named nodes first, then the configured address `home`, then the node that
  * shut down. After any other loss the client tries the node with the session, then `home`. Other known nodes of the cluster come last, in
- * the order in which the node has shuffled them for this client. A silent node comes after some others. When all addresses have been tried,
- * the next round begins.
+ * the order in which the node has shuffled them for this client, and then former nodes, which may have returned. A silent node comes after
+ * some others. When all addresses have been tried, the next round begins.
  */
 export declare class Route {
     #private;
@@ -45,9 +45,9 @@ export declare class Route {
     beginRound(pending?: ReadonlySet<string>): void;
     next(): string;
     /**
-     * Stop trying the current node because it has refused the client permanently. The other nodes of its cluster are skipped too.
-     * Return whether another address is left to try.
+     * Stop trying the current node because it has refused the client permanently. The other nodes of its cluster are skipped too,
+     * unless the `reason` is a missing login, whose cookie may be for `home` only. Return whether another address is left to try.
      */
-    refused(): boolean;
+    refused(reason?: string): boolean;
 }
 export {};

@@ -63,6 +63,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
     #lateMessages = new palaver_message_order_js_1.LateMessages();
     #ticket = null;
     #ticketIssuer = "";
+    #session = null;
     #route;
     #joinParams = null;
     #heartbeat = new palaver_heartbeat_js_1.Heartbeat();
@@ -281,9 +282,9 @@ class Palaver extends palaver_emitter_js_1.Emitter {
     async #connect(room) {
         if (this.#socket)
             return;
-        const timeoutMs = this.state === "waiting" ? palaver_happy_eyeballs_js_1.RECONNECT_MS : undefined;
+        const timeoutMs = this.state === "waiting" ? () => palaver_happy_eyeballs_js_1.RECONNECT_MS : undefined;
         const hint = await this.#prepare(room);
-        await this.#open((race) => (0, palaver_happy_eyeballs_js_1.openFirst)([this.url].values(), race, this.#WebSocket, hint, timeoutMs)).catch(async (lost) => {
+        await this.#open((race) => (0, palaver_happy_eyeballs_js_1.openFirst)([this.url].values(), race, this.#WebSocket, hint, { timeoutMs })).catch(async (lost) => {
             throw this.state !== "closed" && lost.code === 1006 && !lost.isSlow ? await (0, palaver_errors_js_1.diagnoseHandshake)(lost, this.url) : lost;
         });
     }
@@ -325,6 +326,8 @@ class Palaver extends palaver_emitter_js_1.Emitter {
                     throw error;
                 if (this.#suspectedEnd)
                     throw this.#suspectedEnd;
+                if (this.#reconnector && error.reason === "not_found")
+                    this.#reconnector.seat = null;
                 if (this.url === this.#ticketIssuer && error.reason === "not_found")
                     this.#ticket = null;
             }
@@ -431,7 +434,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
             else
                 this.#setState("reconnecting", attempt);
         };
-        const reconnector = (this.#reconnector = new palaver_reconnector_js_1.Reconnector(loss, this.#route, onAttempt, isSilent));
+        const reconnector = (this.#reconnector = new palaver_reconnector_js_1.Reconnector(loss, this.#route, onAttempt, isSilent, this.#ticket ? this.#session : null));
         const isStopped = () => this.#reconnector !== reconnector;
         while (!isStopped()) {
             try {
@@ -449,12 +452,12 @@ class Palaver extends palaver_emitter_js_1.Emitter {
                 this.#route.sent(error);
                 this.#announceSilence();
                 const isFull = error.reason === "limit";
-                const isFinal = error.final || (error.retry === "never" && !isFull && !this.#route.refused());
+                const isFinal = error.final || (error.retry === "never" && !isFull && !this.#route.refused(error.reason));
                 if (isStopped())
                     return;
                 this.#needsOtherNode ||= error.retry !== "same" && !(error instanceof palaver_errors_js_1.ConnectionLost) && error.reason !== "token_unavailable";
                 if (error.retry === "same")
-                    await reconnector.pause(error.waitMs ?? undefined);
+                    await reconnector.pauseOnSocket(error);
                 else
                     this.#dropSocket(1000);
                 if (isFinal && this.#silent)
@@ -507,6 +510,8 @@ class Palaver extends palaver_emitter_js_1.Emitter {
             for (const message of Array.isArray(parsed) ? parsed : [parsed]) {
                 if (!this.#isInUse(socket))
                     return;
+                if (message.method === "socketKeepalive" && message.params?.nodes)
+                    this.#route.setClusterUrls(message.params.nodes);
                 if (message.method === "socketKeepalive")
                     continue;
                 if (message.method === "socketReset")
@@ -580,7 +585,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
     }
     #onJoined(reply) {
         [this.#needsOtherNode, this.#joinMs] = [false, REQUEST_MS];
-        [this.#ticket, this.#ticketIssuer] = [reply.session.ticket, this.url];
+        [this.#ticket, this.#ticketIssuer, this.#session] = [reply.session.ticket, this.url, reply.session];
         [this.#mayReplaceItself, this.#suspectedEnd, this.#doubtsCloseCodes] = [false, null, Boolean(reply.session.confirmsEnds)];
         this.#previous = { ticket: this.#ticket, lastSeq: 0, epoch: reply.room.epoch, joinedAt: reply.you.joinedAt ?? null };
         this.#takeSilent()?.close(4003);

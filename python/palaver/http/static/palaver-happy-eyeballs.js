@@ -49,9 +49,8 @@ function open(url, signal, Socket, timeoutMs, hint) {
  * fail. Aborting `race` cancels all attempts; the winner aborts `race` to cancel the others.
  *
  * `steps` must start with an address. The caller must set the listeners of the socket at once. `hint` is added to each address.
- * `pending` receives the addresses of the open attempts.
  */
-export function openFirst(steps, race, Socket = WebSocket, hint, timeoutMs = CONNECT_MS, pending = new Set()) {
+export function openFirst(steps, race, Socket = WebSocket, hint, { timeoutMs = () => CONNECT_MS, check, pending = new Set() } = {}) {
     return new Promise((resolve, reject) => {
         let timer;
         let isPaused = false;
@@ -68,7 +67,8 @@ export function openFirst(steps, race, Socket = WebSocket, hint, timeoutMs = CON
             if (typeof value === "number")
                 return void (timer = setTimeout(next, value, failure));
             timer = setTimeout(next, staggerMs(pending.add(value).size), failure);
-            open(value, race.signal, Socket, timeoutMs, hint).then((first) => {
+            const dial = () => open(value, race.signal, Socket, timeoutMs(value), hint);
+            (check?.(value, race.signal, timeoutMs(value))?.then(dial) ?? dial()).then((first) => {
                 clearTimeout(timer);
                 resolve(first);
                 race.abort();

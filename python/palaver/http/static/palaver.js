@@ -88,6 +88,7 @@ export class Palaver extends Emitter {
     #lateMessages = new LateMessages();
     #ticket = null;
     #ticketIssuer = "";
+    #session = null;
     #route;
     #joinParams = null;
     #heartbeat = new Heartbeat();
@@ -356,9 +357,9 @@ export class Palaver extends Emitter {
     async #connect(room) {
         if (this.#socket)
             return;
-        const timeoutMs = this.state === "waiting" ? RECONNECT_MS : undefined;
+        const timeoutMs = this.state === "waiting" ? () => RECONNECT_MS : undefined;
         const hint = await this.#prepare(room);
-        await this.#open((race) => openFirst([this.url].values(), race, this.#WebSocket, hint, timeoutMs)).catch(async (lost) => {
+        await this.#open((race) => openFirst([this.url].values(), race, this.#WebSocket, hint, { timeoutMs })).catch(async (lost) => {
             // After a slow handshake, the diagnosis would only be further work for a busy node.
             throw this.state !== "closed" && lost.code === 1006 && !lost.isSlow ? await diagnoseHandshake(lost, this.url) : lost;
         });
@@ -403,6 +404,8 @@ export class Palaver extends Emitter {
                     throw error;
                 if (this.#suspectedEnd)
                     throw this.#suspectedEnd;
+                if (this.#reconnector && error.reason === "not_found")
+                    this.#reconnector.seat = null;
                 // Another node may not know the ticket, which does not make it invalid at the node that issued it.
                 if (this.url === this.#ticketIssuer && error.reason === "not_found")
                     this.#ticket = null; // already used, or expired
@@ -517,7 +520,7 @@ export class Palaver extends Emitter {
             else
                 this.#setState("reconnecting", attempt);
         };
-        const reconnector = (this.#reconnector = new Reconnector(loss, this.#route, onAttempt, isSilent));
+        const reconnector = (this.#reconnector = new Reconnector(loss, this.#route, onAttempt, isSilent, this.#ticket ? this.#session : null));
         const isStopped = () => this.#reconnector !== reconnector;
         while (!isStopped()) {
             try {
@@ -535,12 +538,12 @@ export class Palaver extends Emitter {
                 this.#route.sent(error);
                 this.#announceSilence();
                 const isFull = error.reason === "limit"; // another node may have space, or this one later
-                const isFinal = error.final || (error.retry === "never" && !isFull && !this.#route.refused());
+                const isFinal = error.final || (error.retry === "never" && !isFull && !this.#route.refused(error.reason));
                 if (isStopped())
                     return; // a listener has left the room
                 this.#needsOtherNode ||= error.retry !== "same" && !(error instanceof ConnectionLost) && error.reason !== "token_unavailable";
                 if (error.retry === "same")
-                    await reconnector.pause(error.waitMs ?? undefined);
+                    await reconnector.pauseOnSocket(error);
                 else
                     this.#dropSocket(1000);
                 if (isFinal && this.#silent)
@@ -595,6 +598,8 @@ export class Palaver extends Emitter {
             for (const message of Array.isArray(parsed) ? parsed : [parsed]) {
                 if (!this.#isInUse(socket))
                     return; // the previous message has closed the socket
+                if (message.method === "socketKeepalive" && message.params?.nodes)
+                    this.#route.setClusterUrls(message.params.nodes);
                 if (message.method === "socketKeepalive")
                     continue;
                 if (message.method === "socketReset")
@@ -673,7 +678,7 @@ export class Palaver extends Emitter {
     }
     #onJoined(reply) {
         [this.#needsOtherNode, this.#joinMs] = [false, REQUEST_MS];
-        [this.#ticket, this.#ticketIssuer] = [reply.session.ticket, this.url];
+        [this.#ticket, this.#ticketIssuer, this.#session] = [reply.session.ticket, this.url, reply.session];
         [this.#mayReplaceItself, this.#suspectedEnd, this.#doubtsCloseCodes] = [false, null, Boolean(reply.session.confirmsEnds)];
         this.#previous = { ticket: this.#ticket, lastSeq: 0, epoch: reply.room.epoch, joinedAt: reply.you.joinedAt ?? null };
         this.#takeSilent()?.close(4003);

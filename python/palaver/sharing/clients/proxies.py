@@ -128,6 +128,9 @@ class ClientProxies:
     def __contains__(self, connection_id: int) -> bool:
         return connection_id in self._proxies
 
+    def connections(self) -> list[Connection]:
+        return [proxy.connection for proxy in self._proxies.values()]
+
     # --- from the client ---
 
     def forward(self, client: ForwardedClient) -> None:
