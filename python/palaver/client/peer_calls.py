@@ -168,9 +168,9 @@ class PeerCalls:
 
     def _on_restart(self, event: Event) -> None:
         """Pass on a request for an offer. Without a call, the open offer of an ended one keeps the peer from calling."""
-        peer = event["from"]
-        if peer not in self._negotiators and peer in self._ended and event["transport"] == self._ended[peer][0]:
-            self._accept_call(peer)
+        ended = self._ended.get(event["from"])
+        if ended is not None and ended[0] == event["transport"] and event.get("reason") != "lost":
+            self._accept_call(event["from"])
         self._pass_on(event)
 
     def _wake_all(self, event: Event) -> None:

@@ -68,7 +68,6 @@ class PeerNegotiator:
         self._is_offerer = False
         self._has_peer_negotiated = False
         """Whether the peer has ever sent a description, and so is known to make calls."""
-        self._answered_generation = -1
         self._repeats = 0
         """Number of deadlines that the open offer has passed."""
         self._failures = 0
@@ -282,6 +281,10 @@ class PeerNegotiator:
     def _has_queued_offer(self) -> bool:
         return any(e.name == "transportOffer" and e["transport"] == self.call.transport for e in self._events)
 
+    @property
+    def _has_precedence(self) -> bool:
+        return self._client.room.you.id > self.call.peer
+
     async def _on_offer(self, event: Event) -> None:
         call, generation = self.call, event["generation"]
         self._has_peer_negotiated = True
@@ -291,10 +294,8 @@ class PeerNegotiator:
                 return await self._reject(event, cause)
             call.transport, call.generation = event["transport"], generation
             await call.replace_connection()
-        elif call.offering:
-            has_precedence = self._is_delivered and self._client.room.you.id > call.peer
-            if generation <= (call.generation if has_precedence else self._answered_generation):
-                return  # the offer has lost against the local one, or is a duplicate
+        elif call.offering and self._is_delivered and generation <= call.generation and self._has_precedence:
+            return
         await self._answer(event)
 
     async def _answer(self, event: Event) -> None:
@@ -307,7 +308,6 @@ class PeerNegotiator:
             if await call.repair_connection() and was_negotiated:
                 await self._offer()
             return
-        self._answered_generation = event["generation"]
         self._is_offerer, self._repeats, self._deadline = False, 0, None
         try:
             await self._request("sdpAnswer", **answer)

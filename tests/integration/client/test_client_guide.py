@@ -52,12 +52,13 @@ RUNS: dict[str, tuple[list[type[MediaStreamTrack]], Callable[[RunningNode, Clien
 
 ROBOT, DRIVER = code_blocks(PAGE, "python", "One driver at a time")
 (WHOLE_CALL,) = code_blocks(PAGE, "python", "A whole call")
+(VIEWER,) = code_blocks(PAGE, "python", "Peer-to-peer calls")
 PORTER, _ = code_blocks(PAGE, "python", "Bots")
 
 
 def test_every_example_in_the_python_client_guide_has_a_test() -> None:
     run = [program(heading) for heading in RUNS]
-    assert sorted(code_blocks(PAGE, "python")) == sorted([*run, ROBOT, DRIVER, PORTER, WHOLE_CALL])
+    assert sorted(code_blocks(PAGE, "python")) == sorted([*run, ROBOT, DRIVER, PORTER, WHOLE_CALL, VIEWER])
 
 
 def program(heading: str) -> str:
@@ -120,6 +121,16 @@ async def test_documented_chat_bot_example_greets_newcomers_and_answers_only_new
         assert await anext(answers) == "I see ada, Ben."
         porter.send_signal(signal.SIGINT)
         assert await porter.wait() == 0
+
+
+async def test_viewer_example_calls_a_program_that_only_answers_again_after_its_restart(tmp_path: Path) -> None:
+    async with running_node() as node, AsyncExitStack() as stack:
+        viewer = await start(stack, node, VIEWER, "viewer", tmp_path)
+        for _ in range(2):
+            async with connect(node.url, node.token("camera"), addresses=LOOPBACK) as camera:
+                room = await camera.join("garden", call="p2p")
+                camera.answer_calls(lambda call: [TestTone()])
+                await wait_for_line(f"receiving audio of {room.you.id}", viewer)
 
 
 async def test_recorder_example_records_the_other_participants(tmp_path: Path) -> None:

@@ -15,7 +15,7 @@ from harness.clients.barrier import catch_up
 from harness.inputs.offers import data_channel, media, offer, section_summaries
 from harness.processes.node import RunningNode, running_node
 from harness.rtc.media import LOOPBACK, Sink, no_tasks_left, open_sockets
-from harness.suite.waiting import wait_until
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import Bot, Client, Event, MediaEnded, connect
 from palaver.client.peer_call import PeerCall
 from palaver.rtc import peer_connection
@@ -80,7 +80,8 @@ class PlainPeer:
         self._is_bundled = is_bundled
 
     async def next(self, name: str) -> Event:
-        return await anext(event async for event in self.client.events() if event.name == name)
+        async with asyncio.timeout(TIMEOUT_SECONDS):
+            return await anext(event async for event in self.client.events() if event.name == name)
 
     async def send_offer(self, sdp: str, generation: int = 1, **changes: str) -> None:
         await self.client.call("sdpOffer", self.address | changes, direction="p2p", sdp=sdp, generation=generation)
@@ -239,9 +240,13 @@ async def test_further_offer_keeps_the_sections_and_numbers_of_the_peers_offer()
 # --- lost descriptions ---
 
 
-@pytest.mark.usefixtures("short_deadlines")
+@pytest.mark.parametrize("is_hurried", [True, pytest.param(False, marks=pytest.mark.soak)], ids=["hurried", "default"])
 @pytest.mark.parametrize("name", ["transportOffer", "transportAnswer"])
-async def test_lost_first_and_later_descriptions_are_repeated(name: str) -> None:
+async def test_lost_first_and_later_descriptions_are_repeated(
+    name: str, is_hurried: bool, request: pytest.FixtureRequest
+) -> None:
+    if is_hurried:
+        request.getfixturevalue("short_deadlines")
     async with meeting() as room:
         ada, ben = await room.pair()
         loser, answered = ben if name == "transportOffer" else ada, answer_with(ben, camera(80))
@@ -254,8 +259,23 @@ async def test_lost_first_and_later_descriptions_are_repeated(name: str) -> None
         assert (len(lost), len(lost_later), (call.pc, answered[0].pc)) == (1, 1, connections)
 
 
+async def test_duplicate_of_an_old_offer_disturbs_no_call_and_revives_none() -> None:
+    async with meeting() as room:
+        ada, ben = await room.pair()
+        offers: list[Event] = []
+        ben.on("transportOffer", offers.append)
+        answered = answer_with(ben, camera(80), camera(96))
+        call = await ada.call_peer(ben.room.you.id)
+        await sees(call, 80, 96)
+        ben.emit(offers[0])
+        await sees(call, 80, 96)
+        await answered[0].close()
+        ben.emit(offers[0])
+        assert (len(answered), room.problems) == (1, {"ada": [], "ben": []})
+
+
 async def test_open_offer_is_repeated_at_once_after_a_resume(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("palaver.client.peer_negotiator.ANSWER_SECONDS", 60, raising=False)
+    monkeypatch.setattr("palaver.client.peer_negotiator.ANSWER_SECONDS", TIMEOUT_SECONDS)
     async with meeting() as room:
         ada, ben = await room.pair()
         answer_with(ben, camera(80))
@@ -263,7 +283,7 @@ async def test_open_offer_is_repeated_at_once_after_a_resume(monkeypatch: pytest
         call = await ada.call_peer(ben.room.you.id)
         await wait_until(lambda: lost)
         ada._session._abandon_socket(1001, "")
-        await call.connected(30)
+        await call.connected(TIMEOUT_SECONDS / 2)  # before the deadline
 
 
 async def test_connection_that_does_not_connect_is_a_problem_of_both_and_is_replaced_until_it_works(
@@ -316,6 +336,7 @@ async def test_silent_peer_is_a_problem_only_if_it_announces_tracks_and_is_conne
         assert room.problems["ada"] == ["the peer does not answer the offer"]
 
 
+@pytest.mark.soak
 async def test_offer_is_not_repeated_while_its_receiver_is_suspended(monkeypatch: pytest.MonkeyPatch) -> None:
     async with meeting() as room:
         ada, ben = await room.pair()
@@ -329,6 +350,19 @@ async def test_offer_is_not_repeated_while_its_receiver_is_suspended(monkeypatch
 
 
 # --- refusals ---
+
+
+@pytest.mark.usefixtures("short_deadlines")
+async def test_offer_that_the_node_refuses_is_a_problem_and_succeeds_after_a_promotion() -> None:
+    async with meeting() as room:
+        olga, ada = await room.join("olga", role="owner"), await room.join("ada", role="observer", canSubscribe=False)
+        calls = answer_with(olga)
+        ada.media.calls.start(olga.room.you.id, [camera(80)])  # as the bot calls
+        await wait_until(lambda: room.problems["ada"])
+        await olga.call("setRole", peer=ada.room.you.id, role="participant")
+        await wait_until(lambda: calls)
+        await sees(calls[0], 80)
+        assert ["(forbidden)" in message for message in room.problems["ada"]] == [True]
 
 
 async def test_refused_offer_makes_connected_raise_with_the_cause_and_a_later_track_offers_again() -> None:
