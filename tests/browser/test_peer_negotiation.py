@@ -44,6 +44,22 @@ CASES: Cases = {
         return widths;""",
         [80, 112, 96, 64],
     ),
+    "the cameras go on when two pages share their screens at the same moment": (
+        """const client = await join("ben");
+        // The side that has answered so far loses the glare.
+        const [ben, isAnnaSmaller] = [await startCall(client, 80), anna.id < client.you.peer];
+        await ben.sees("anna");
+        if (!isAnnaSmaller) {
+            anna.call.close();
+            Object.assign(anna, await startCall(anna.client, 64));
+        }
+        await anna.sees("ben");
+        await Promise.all([anna.call.publish({ screen: video(96) }), ben.call.publish({ screen: video(112) })]);
+        const seen = [[ben, "anna", "screen"], [anna, "ben", "screen"], [ben, "anna"], [anna, "ben"]];
+        for (const [index, [person, ...what]] of seen.entries()) seen[index] = await person.sees(...what);
+        return [...seen, ...ben.problems];""",
+        [96, 112, 64, 80],
+    ),
     "an offer without BUNDLE is answered": (
         """const ben = plainPeer(await join("ben"), anna.id, { hasBundle: false });
         for (const track of ["audio", video(80)]) ben.pc.addTransceiver(track);
@@ -82,13 +98,14 @@ CASES: Cases = {
         await ben.offer((sdp) => sdp.replace(/a=ice-pwd:.*/, "a=ice-pwd:x"));
         await second.offer();
         await until(() => ben.rejections.length + second.rejections.length === 2);
+        const isKept = anna.call.connections[0] === connection && await anna.sees("ben");
         ben.pc.addTransceiver(video(96));
         await ben.offer();
         await until(() => anna.view("ben").cameras.length === 2);
         const [{ reason, peer, message }, ...others] = anna.problems.splice(0);
         return [reason, peer === client.you.peer, message.includes(ben.rejections[0]), /ICE pwd/i.test(message), others.length,
-            second.rejections[0], anna.call.connections[0] === connection, await anna.sees("ben")];""",
-        ["sdp_rejected", True, True, True, 0, 'there is already a connection with the transport id "p2p"', True, 96],
+            second.rejections[0], isKept, await anna.sees("ben")];""",
+        ["sdp_rejected", True, True, True, 0, 'there is already a connection with the transport id "p2p"', 80, 96],
     ),
 }
 SLOW_CASES: Cases = {
@@ -112,12 +129,22 @@ SLOW_CASES: Cases = {
         return [camera, await ben.sees("anna", "screen"), lost.size, ben.call.connections[0] === connections[0], ...ben.problems];""",
         [64, 96, 0, True],
     ),
-    "two pages share their screens at the same moment": (
-        """const ben = await startCall(await join("ben"), 80);
-        await ben.sees("anna");
-        await Promise.all([anna.call.publish({ screen: video(96) }), ben.call.publish({ screen: video(112) })]);
-        return [await ben.sees("anna", "screen"), await anna.sees("ben", "screen"), await anna.sees("ben"), ...ben.problems];""",
-        [96, 112, 80],
+    "a refused screen leaves the cameras running, and is offered again at the next reason": (
+        """const client = await join("ben");
+        const ben = plainPeer(client, anna.id);
+        ben.pc.addTransceiver(video(80));
+        await ben.offer((sdp) => sdp.replace("a=mid:0", "a=content:main\\r\\n$&"));
+        await anna.sees("ben");
+        ben.refusal = "no screens yet";
+        await anna.call.publish({ screen: video(96) });
+        await until(() => anna.problems.length > 0);
+        const result = [anna.problems.pop(), await anna.sees("ben"), await ben.sees()];
+        ben.refusal = "";
+        await anna.call.publish({});
+        const screen = () => ben.pc.getReceivers().filter(({ track }) => !track.muted)[1]?.track;
+        await until(screen);
+        return [...result, await widthOf(screen()), await anna.sees("ben")];""",
+        ["ben cannot use the description of this side: no screens yet", 80, 64, 96, 80],
     ),
     "a connection whose candidates were lost restarts ICE": (
         """const client = await join("ben");

@@ -203,7 +203,7 @@ export class Transport {
     const iceRestart = this.needsRestart || options?.iceRestart === true;
     this.needsRestart = false;
     if (iceRestart) this.updateIceServers();
-    if (iceRestart || !this.address.to || this.pc.signalingState === "stable") {
+    if (iceRestart || !this.address.to || !this.isOffering) {
       preferRedundancy(this.pc);
       await this.setLocalDescription(await this.pc.createOffer({ ...options, iceRestart }));
     }
@@ -218,7 +218,7 @@ export class Transport {
       return result;
     } catch (error) {
       this.hold();
-      if (!this.address.to && this.pc.signalingState === "have-local-offer") await this.pc.setLocalDescription({ type: "rollback" });
+      if (!this.address.to && this.isOffering) await this.pc.setLocalDescription({ type: "rollback" });
       throw error;
     }
   }
@@ -286,6 +286,11 @@ export class Transport {
     return this.whileOpen(this.pc.addIceCandidate(candidate)).catch((error) => console.debug("candidate refused", error));
   }
 
+  /** Whether a local offer awaits its answer. */
+  get isOffering(): boolean {
+    return this.pc.signalingState === "have-local-offer";
+  }
+
   get isAnswered(): boolean {
     return this.pc.currentRemoteDescription !== null;
   }
@@ -295,7 +300,7 @@ export class Transport {
    * stopped. Return false while an offer is pending, because a pending offer either restarts ICE or sets up a new connection.
    */
   async isPathLost(isSilent: boolean): Promise<boolean> {
-    if (!this.isAnswered || this.pc.signalingState !== "stable") return false;
+    if (!this.isAnswered || this.isOffering) return false;
     if (isSilent || this.pc.connectionState !== "connected") return true;
     const before = await this.received(["bytesReceived"]);
     await new Promise((done) => setTimeout(done, SILENT_MS));

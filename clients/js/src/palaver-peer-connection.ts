@@ -46,16 +46,22 @@ export function hasBundle(sdp: string): boolean {
 export class PeerConnection extends Transport {
   /** Called when a received track gets or loses media, and when the attempt to connect has failed. */
   onChange = () => {};
+  /** Whether the peer labels its sections with `a=content`. Other peers would take a screen for a second camera. */
+  supportsScreens = false;
   /** Received tracks, including those that carry no media yet. */
   readonly #tracks = new Map<RTCRtpTransceiver, MediaStreamTrack>();
   /** Sections of the latest remote description; undefined before the first one. */
   #remoteSections: Section[] | undefined;
   /** Certificate fingerprint of the peer. Each connection has a certificate of its own (RFC 8827 § 6.5). */
   #fingerprint = "";
-  /** Whether the peer labels its sections with `a=content`. Other peers would take a screen for a second camera. */
-  #supportsScreens = false;
   /** Transceivers that this side has added, by source. One that the peer has declined stays here, so that it is not offered again. */
   readonly #added = new Map<Source, RTCRtpTransceiver>();
+  /** Added transceivers that no answer has covered yet. */
+  readonly #unanswered = new Set<RTCRtpTransceiver>();
+  /** Whether the peer has ever answered an offer of this connection. */
+  #wasOfferAnswered = false;
+  /** Whether the local description is an offer that this side has given up. */
+  #isWithdrawn = false;
   /** Streams that group tracks for lip synchronisation: microphone with camera, and the audio of a screen with its video. */
   readonly #streams = { person: new MediaStream(), screen: new MediaStream() };
   /** Outcome that was reported to the node last. */
@@ -72,8 +78,8 @@ export class PeerConnection extends Transport {
     };
   }
 
-  get isOffering(): boolean {
-    return this.pc.signalingState === "have-local-offer";
+  override get isOffering(): boolean {
+    return super.isOffering && !this.#isWithdrawn;
   }
 
   /** Whether the connection has a negotiated section, and so is meant to connect. */
@@ -104,6 +110,20 @@ export class PeerConnection extends Transport {
     return sdp.includes("a=fingerprint:") && !sdp.includes(this.#fingerprint);
   }
 
+  /**
+   * Return whether this connection is the one to answer an offer. A connection's first own offer is never rolled back: Chromium then
+   * gathers no candidates for the answer, or stops playing the video that the connection has received so far.
+   */
+  canAnswer(sdp: string): boolean {
+    const needsFirstRollback = super.isOffering && !this.#wasOfferAnswered;
+    return this.isAnswered && !needsFirstRollback && !this.isReplacedBy(sdp) && (!this.isBundled || hasBundle(sdp));
+  }
+
+  protected override async setLocalDescription(description: RTCSessionDescriptionInit): Promise<void> {
+    await super.setLocalDescription(description);
+    this.#isWithdrawn = false;
+  }
+
   /** Local description, with `a=content:slides` in the sections of a screen and `a=content:main` in the others. */
   override get sdp(): string {
     return partsOf(super.sdp).map((part) => {
@@ -115,9 +135,12 @@ export class PeerConnection extends Transport {
 
   override async accept(description: RTCSessionDescriptionInit): Promise<void> {
     await super.accept(description);
-    const { sdp = "" } = description;
+    const { type, sdp = "" } = description;
+    this.#wasOfferAnswered ||= type === "answer";
+    if (type === "answer") this.#unanswered.clear();
+    else this.#removeUnansweredSections();
     this.#remoteSections = sectionsOf(sdp);
-    this.#supportsScreens = /^a=content:/m.test(sdp);
+    this.supportsScreens = /^a=content:/m.test(sdp);
     this.#fingerprint = /^a=fingerprint:.*/m.exec(sdp)?.[0] ?? "";
     if (this.#remoteSections.length > 0) this.#failureTimer ??= setTimeout(() => (this.report("failed"), this.onChange()), BLOCKED_MS);
   }
@@ -126,31 +149,23 @@ export class PeerConnection extends Transport {
   async answer(sdp: string, tracks: Map<Source, MediaStreamTrack>): Promise<void> {
     this.hold();
     this.updateIceServers();
-    const unanswered = this.#unansweredSources();
     await this.accept({ type: "offer", sdp });
-    this.#removeSections(unanswered);
     this.assignTracks(tracks);
     preferRedundancy(this.pc);
     await this.whileOpen(this.pc.createAnswer().then((answer) => this.setLocalDescription(answer)));
   }
 
-  /** Return to the last completed negotiation. */
-  async rollBack(): Promise<void> {
-    const unanswered = this.#unansweredSources();
-    if (this.isOffering) await this.whileOpen(this.pc.setLocalDescription({ type: "rollback" }));
-    else if (this.pc.signalingState === "have-remote-offer") await this.whileOpen(this.pc.setRemoteDescription({ type: "rollback" }));
-    this.#removeSections(unanswered);
+  /** Give up the open offer. The browser keeps that offer until the next description, because a rollback may stop the media. */
+  withdrawOffer(): void {
+    this.#isWithdrawn = true;
+    this.#removeUnansweredSections();
   }
 
-  #unansweredSources(): Source[] {
-    return [...this.#added].filter(([, { currentDirection }]) => currentDirection === null).map(([source]) => source);
-  }
-
-  /** Stop the transceivers of an offer that was rolled back, which would return in every further offer. */
-  #removeSections(sources: Source[]): void {
-    for (const source of sources) {
-      const transceiver = this.#added.get(source);
-      if (transceiver?.mid === null) transceiver.stop();
+  /** Stop the transceivers of an offer that gets no answer, which would return in every further offer. */
+  #removeUnansweredSections(): void {
+    for (const [source, transceiver] of this.#added) {
+      if (!this.#unanswered.delete(transceiver)) continue;
+      transceiver.stop();
       this.#added.delete(source);
     }
   }
@@ -190,10 +205,14 @@ export class PeerConnection extends Transport {
   /** Add a section for each of these sources that has none. Return whether one was added, which needs an offer. */
   addSections(sources: Source[]): boolean {
     // A peer without support for screens gets the screen in the camera's section.
-    const needed = new Set(sources.map((source) => (source === "screen" && !this.#supportsScreens ? "camera" : source)));
-    if (!this.#supportsScreens) needed.delete("screenAudio");
+    const needed = new Set(sources.map((source) => (source === "screen" && !this.supportsScreens ? "camera" : source)));
+    if (!this.supportsScreens) needed.delete("screenAudio");
     const missing = [...needed].filter((source) => !this.#added.has(source) && !this.#transceiverFor(source));
-    for (const source of missing) this.#added.set(source, this.pc.addTransceiver(kindOf(source), { direction: "sendrecv" }));
+    for (const source of missing) {
+      const transceiver = this.pc.addTransceiver(kindOf(source), { direction: "sendrecv" });
+      this.#added.set(source, transceiver);
+      this.#unanswered.add(transceiver);
+    }
     return missing.length > 0;
   }
 
@@ -204,7 +223,7 @@ export class PeerConnection extends Transport {
       const isSending = this.#transceiverFor(source) === transceiver;
       transceiver.direction = isSending ? "sendrecv" : "recvonly";
       transceiver.sender.setStreams?.(this.#streams[isScreen(source) ? "screen" : "person"]);
-      const track = (source === "camera" && !this.#supportsScreens && tracks.get("screen")) || tracks.get(source);
+      const track = (source === "camera" && !this.supportsScreens && tracks.get("screen")) || tracks.get(source);
       void assignTrack(transceiver.sender, (isSending && track) || null).catch(() => {}); // closed in the meantime
     }
   }

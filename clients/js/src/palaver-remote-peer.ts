@@ -60,6 +60,8 @@ export class RemotePeer {
   #isOfferer = false;
   /** Whether the peer supports BUNDLE, as far as this side knows. */
   #isBundled = true;
+  /** Whether the peer has supported sections for screens on the previous connection. */
+  #supportsScreens = false;
   /** Whether the peer has sent a description, and has not hung up since. */
   #hasNegotiated = false;
   /** Generation while there is no connection. */
@@ -199,7 +201,7 @@ export class RemotePeer {
 
   onRejected(rejected: TransportRejected): void {
     this.#handle(rejected, async () => {
-      if (rejected.generation >= this.#firstGeneration) await this.#abandon();
+      if (rejected.generation >= this.#firstGeneration) this.#abandon();
       this.#report("sdp_rejected", `${this.#name} cannot use the description of this side: ${rejected.message}`);
     });
   }
@@ -287,7 +289,9 @@ export class RemotePeer {
     if (hasHungUp) this.#hasNegotiated = false;
     if (this.connection && !hasHungUp && !this.connection.hasDtlsState("failed")) return this.connection;
     const connection = this.#use(new PeerConnection(this.#client, this.address, this.#isBundled));
-    connection.addSections(["microphone", "camera"]); // turning on a device later then needs no offer
+    connection.supportsScreens = this.#supportsScreens;
+    // Turning on a device later needs no offer. With a section for each track, the next offers of both sides cannot cross again.
+    connection.addSections(["microphone", "camera", ...this.call.local.keys()]);
     this.assignTracks();
     return connection;
   }
@@ -302,7 +306,8 @@ export class RemotePeer {
       if (!this.#waitingOffer) await this.#offer();
     } else {
       this.#hasOfferFailed = true;
-      if (!(error instanceof PalaverError) && !connection?.isWorking) this.#disconnect(); // the browser has failed
+      // After an error of the browser, a working connection gets one more try.
+      if (!(error instanceof PalaverError) && (!connection?.isWorking || this.#failedOffers > 0)) this.#disconnect();
       throw error;
     }
   }
@@ -327,7 +332,7 @@ export class RemotePeer {
       await connection.accept({ type: "answer", sdp: answer.sdp });
     } catch (error: any) {
       if (error.reason === "closed") return;
-      await this.#abandon();
+      this.#abandon();
       return this.#reject(answer, "answer", error.message);
     }
     this.#onNegotiated();
@@ -364,25 +369,30 @@ export class RemotePeer {
     return wins ? generation <= this.#deliveredGeneration : generation < this.#deliveredGeneration;
   }
 
-  /** Apply an offer, and return the connection that has the answer. A new connection replaces the old one only if the offer is usable. */
+  /**
+   * Apply an offer, and return the connection that has the answer. A new connection replaces the old one only if the offer is usable. The
+   * fault may be the old connection's: after some unusable descriptions, Chromium refuses all later ones.
+   */
   async #applyOffer({ sdp, transport, generation }: TransportOffer): Promise<PeerConnection> {
-    const [old, isBundled] = [this.connection, hasBundle(sdp)];
-    // After the rollback of a connection's first offer, Chromium sometimes gathers no candidates for the answer.
-    const fits = old?.isAnswered && transport === this.address.transport && !old.isReplacedBy(sdp) && (isBundled || !old.isBundled);
-    const connection = fits ? old : new PeerConnection(this.#client, this.address, isBundled);
-    try {
-      await connection.answer(sdp, this.#sentTracks);
-      if (this.#isClosed) throw new PalaverError("the connection was closed", "closed");
-    } catch (error) {
-      if (fits) await old.rollBack();
-      else connection.close();
-      throw error;
-    }
-    if (!fits) this.#use(connection);
+    const old = transport === this.address.transport && this.connection?.canAnswer(sdp) ? this.connection : undefined;
+    const isApplied = await old?.answer(sdp, this.#sentTracks).then(() => true, () => false);
+    const connection = old && isApplied ? old : this.#use(await this.#answerWithNewConnection(sdp));
     this.assignTracks(); // a track may have been muted meanwhile
     connection.generation = this.#firstGeneration = generation;
     [this.address.transport, this.#isBundled, this.#isOfferer, this.#deliveredGeneration] = [transport, connection.isBundled, false, 0];
     return connection;
+  }
+
+  async #answerWithNewConnection(sdp: string): Promise<PeerConnection> {
+    const connection = new PeerConnection(this.#client, this.address, hasBundle(sdp));
+    try {
+      if (!this.#isClosed) await connection.answer(sdp, this.#sentTracks);
+      if (this.#isClosed) throw new PalaverError("the connection was closed", "closed");
+      return connection;
+    } catch (error) {
+      connection.close();
+      throw error;
+    }
   }
 
   /** Tell the peer if its offer can never be answered. After a failure of the request, offer unless the peer repeats its offer. */
@@ -412,11 +422,11 @@ export class RemotePeer {
   }
 
   /** Give up the current negotiation until the next reason to offer. Keep a connection that an earlier negotiation has made work. */
-  async #abandon(): Promise<void> {
+  #abandon(): void {
     const { connection } = this;
     this.#owesOffer = false;
     this.#clearDeadline();
-    if (connection?.isConnected || (connection?.isOffering && connection.isWorking)) await connection.rollBack();
+    if (connection?.isConnected || (connection?.isOffering && connection.isWorking)) connection.withdrawOffer();
     else this.#disconnect();
   }
 
@@ -447,6 +457,7 @@ export class RemotePeer {
 
   #disconnect(): void {
     this.#generation = this.generation;
+    this.#supportsScreens = this.connection?.supportsScreens ?? this.#supportsScreens;
     this.connection?.close();
     this.connection = undefined;
     this.#tracks.update([]);

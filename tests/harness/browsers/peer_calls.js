@@ -19,12 +19,12 @@ async (url) => {
     return context.canvas.captureStream().getVideoTracks()[0];
   };
 
-  /** Return the width of the next frame of a track. */
+  /** Return the width of the next frame of a track, or undefined if the track ends. */
   globalThis.widthOf = async (track) => {
     const frames = new MediaStreamTrackProcessor({ track }).readable.getReader();
     const { value: frame } = await frames.read();
-    const width = frame.displayWidth;
-    frame.close();
+    const width = frame?.displayWidth;
+    frame?.close();
     await frames.cancel();
     return width;
   };
@@ -55,7 +55,7 @@ async (url) => {
     /** Wait for a frame of a participant's camera or screen, and return its width. */
     person.sees = async (identity, source = "camera") => {
       await until(() => person.view(identity)?.tracks[source]?.muted === false);
-      return widthOf(person.view(identity).tracks[source]);
+      return (await widthOf(person.view(identity).tracks[source])) ?? person.sees(identity, source);
     };
     return person;
   };
@@ -83,6 +83,7 @@ async (url) => {
     on("transportOffer", async ({ sdp, generation }) => {
       if (peer.pc.remoteDescription && fingerprintOf(peer.pc.remoteDescription.sdp) !== fingerprintOf(sdp)) open();
       peer.generation = generation;
+      if (peer.refusal) return send("sdpReject", { message: peer.refusal });
       await peer.pc.setRemoteDescription({ type: "offer", sdp: edit(sdp) });
       if (peer.camera && !peer.pc.getSenders().some(({ track }) => track)) peer.pc.addTrack(peer.camera);
       await peer.pc.setLocalDescription();

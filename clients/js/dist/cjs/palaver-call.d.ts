@@ -147,6 +147,8 @@ export declare class Transport {
     /** Set the remote description, then add the buffered remote candidates. Reject if the connection closes. */
     accept(description: RTCSessionDescriptionInit): Promise<void>;
     addCandidates(candidates: (RTCIceCandidateInit | string | null)[]): Promise<void>;
+    /** Whether a local offer awaits its answer. */
+    get isOffering(): boolean;
     get isAnswered(): boolean;
     /**
      * Return whether the ICE path is lost, which the browser reports only after seconds. `isSilent` means that incoming RTP has already

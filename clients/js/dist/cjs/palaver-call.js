@@ -91,7 +91,7 @@ class Transport {
         this.needsRestart = false;
         if (iceRestart)
             this.updateIceServers();
-        if (iceRestart || !this.address.to || this.pc.signalingState === "stable") {
+        if (iceRestart || !this.address.to || !this.isOffering) {
             (0, palaver_audio_js_1.preferRedundancy)(this.pc);
             await this.setLocalDescription(await this.pc.createOffer({ ...options, iceRestart }));
         }
@@ -108,7 +108,7 @@ class Transport {
         }
         catch (error) {
             this.hold();
-            if (!this.address.to && this.pc.signalingState === "have-local-offer")
+            if (!this.address.to && this.isOffering)
                 await this.pc.setLocalDescription({ type: "rollback" });
             throw error;
         }
@@ -165,11 +165,14 @@ class Transport {
     #addCandidate(candidate) {
         return this.whileOpen(this.pc.addIceCandidate(candidate)).catch((error) => console.debug("candidate refused", error));
     }
+    get isOffering() {
+        return this.pc.signalingState === "have-local-offer";
+    }
     get isAnswered() {
         return this.pc.currentRemoteDescription !== null;
     }
     async isPathLost(isSilent) {
-        if (!this.isAnswered || this.pc.signalingState !== "stable")
+        if (!this.isAnswered || this.isOffering)
             return false;
         if (isSilent || this.pc.connectionState !== "connected")
             return true;

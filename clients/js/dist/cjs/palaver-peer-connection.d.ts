@@ -16,6 +16,8 @@ export declare class PeerConnection extends Transport {
     readonly isBundled: boolean;
     /** Called when a received track gets or loses media, and when the attempt to connect has failed. */
     onChange: () => void;
+    /** Whether the peer labels its sections with `a=content`. Other peers would take a screen for a second camera. */
+    supportsScreens: boolean;
     /** With `isBundled`, the connection gathers candidates only once, but refuses descriptions without BUNDLE. */
     constructor(client: Palaver, address: PeerAddress, isBundled: boolean);
     get isOffering(): boolean;
@@ -29,13 +31,19 @@ export declare class PeerConnection extends Transport {
     hasDtlsState(state: "closed" | "failed"): boolean;
     /** Return whether a remote description has a new fingerprint, which means that the peer has replaced its connection. */
     isReplacedBy(sdp: string): boolean;
+    /**
+     * Return whether this connection is the one to answer an offer. A connection's first own offer is never rolled back: Chromium then
+     * gathers no candidates for the answer, or stops playing the video that the connection has received so far.
+     */
+    canAnswer(sdp: string): boolean;
+    protected setLocalDescription(description: RTCSessionDescriptionInit): Promise<void>;
     /** Local description, with `a=content:slides` in the sections of a screen and `a=content:main` in the others. */
     get sdp(): string;
     accept(description: RTCSessionDescriptionInit): Promise<void>;
     /** Apply an offer in place of an open local one, and set the answer as local description. Reject if the connection closes. */
     answer(sdp: string, tracks: Map<Source, MediaStreamTrack>): Promise<void>;
-    /** Return to the last completed negotiation. */
-    rollBack(): Promise<void>;
+    /** Give up the open offer. The browser keeps that offer until the next description, because a rollback may stop the media. */
+    withdrawOffer(): void;
     /** Tracks that the peer may send, in the order of their arrival. */
     get receivedTracks(): {
         source: Source;

@@ -20,11 +20,14 @@ class PeerConnection extends palaver_call_js_1.Transport {
     address;
     isBundled;
     onChange = () => { };
+    supportsScreens = false;
     #tracks = new Map();
     #remoteSections;
     #fingerprint = "";
-    #supportsScreens = false;
     #added = new Map();
+    #unanswered = new Set();
+    #wasOfferAnswered = false;
+    #isWithdrawn = false;
     #streams = { person: new MediaStream(), screen: new MediaStream() };
     #reported;
     #failureTimer;
@@ -39,7 +42,7 @@ class PeerConnection extends palaver_call_js_1.Transport {
         };
     }
     get isOffering() {
-        return this.pc.signalingState === "have-local-offer";
+        return super.isOffering && !this.#isWithdrawn;
     }
     get isInUse() {
         return this.isAnswered && this.#remoteSections?.length !== 0;
@@ -59,6 +62,14 @@ class PeerConnection extends palaver_call_js_1.Transport {
     isReplacedBy(sdp) {
         return sdp.includes("a=fingerprint:") && !sdp.includes(this.#fingerprint);
     }
+    canAnswer(sdp) {
+        const needsFirstRollback = super.isOffering && !this.#wasOfferAnswered;
+        return this.isAnswered && !needsFirstRollback && !this.isReplacedBy(sdp) && (!this.isBundled || hasBundle(sdp));
+    }
+    async setLocalDescription(description) {
+        await super.setLocalDescription(description);
+        this.#isWithdrawn = false;
+    }
     get sdp() {
         return partsOf(super.sdp).map((part) => {
             const transceiver = this.#transceivers.find(({ mid }) => mid === midOf(part));
@@ -68,9 +79,14 @@ class PeerConnection extends palaver_call_js_1.Transport {
     }
     async accept(description) {
         await super.accept(description);
-        const { sdp = "" } = description;
+        const { type, sdp = "" } = description;
+        this.#wasOfferAnswered ||= type === "answer";
+        if (type === "answer")
+            this.#unanswered.clear();
+        else
+            this.#removeUnansweredSections();
         this.#remoteSections = sectionsOf(sdp);
-        this.#supportsScreens = /^a=content:/m.test(sdp);
+        this.supportsScreens = /^a=content:/m.test(sdp);
         this.#fingerprint = /^a=fingerprint:.*/m.exec(sdp)?.[0] ?? "";
         if (this.#remoteSections.length > 0)
             this.#failureTimer ??= setTimeout(() => (this.report("failed"), this.onChange()), palaver_call_js_1.BLOCKED_MS);
@@ -78,29 +94,20 @@ class PeerConnection extends palaver_call_js_1.Transport {
     async answer(sdp, tracks) {
         this.hold();
         this.updateIceServers();
-        const unanswered = this.#unansweredSources();
         await this.accept({ type: "offer", sdp });
-        this.#removeSections(unanswered);
         this.assignTracks(tracks);
         (0, palaver_audio_js_1.preferRedundancy)(this.pc);
         await this.whileOpen(this.pc.createAnswer().then((answer) => this.setLocalDescription(answer)));
     }
-    async rollBack() {
-        const unanswered = this.#unansweredSources();
-        if (this.isOffering)
-            await this.whileOpen(this.pc.setLocalDescription({ type: "rollback" }));
-        else if (this.pc.signalingState === "have-remote-offer")
-            await this.whileOpen(this.pc.setRemoteDescription({ type: "rollback" }));
-        this.#removeSections(unanswered);
+    withdrawOffer() {
+        this.#isWithdrawn = true;
+        this.#removeUnansweredSections();
     }
-    #unansweredSources() {
-        return [...this.#added].filter(([, { currentDirection }]) => currentDirection === null).map(([source]) => source);
-    }
-    #removeSections(sources) {
-        for (const source of sources) {
-            const transceiver = this.#added.get(source);
-            if (transceiver?.mid === null)
-                transceiver.stop();
+    #removeUnansweredSections() {
+        for (const [source, transceiver] of this.#added) {
+            if (!this.#unanswered.delete(transceiver))
+                continue;
+            transceiver.stop();
             this.#added.delete(source);
         }
     }
@@ -127,12 +134,15 @@ class PeerConnection extends palaver_call_js_1.Transport {
         return [...this.#tracks].filter(([transceiver]) => this.#remoteSectionOf(transceiver)).map(([transceiver, track]) => ({ source: this.#remoteSourceOf(transceiver), mid: transceiver.mid, track, receiver: transceiver.receiver }));
     }
     addSections(sources) {
-        const needed = new Set(sources.map((source) => (source === "screen" && !this.#supportsScreens ? "camera" : source)));
-        if (!this.#supportsScreens)
+        const needed = new Set(sources.map((source) => (source === "screen" && !this.supportsScreens ? "camera" : source)));
+        if (!this.supportsScreens)
             needed.delete("screenAudio");
         const missing = [...needed].filter((source) => !this.#added.has(source) && !this.#transceiverFor(source));
-        for (const source of missing)
-            this.#added.set(source, this.pc.addTransceiver(kindOf(source), { direction: "sendrecv" }));
+        for (const source of missing) {
+            const transceiver = this.pc.addTransceiver(kindOf(source), { direction: "sendrecv" });
+            this.#added.set(source, transceiver);
+            this.#unanswered.add(transceiver);
+        }
         return missing.length > 0;
     }
     assignTracks(tracks) {
@@ -141,7 +151,7 @@ class PeerConnection extends palaver_call_js_1.Transport {
             const isSending = this.#transceiverFor(source) === transceiver;
             transceiver.direction = isSending ? "sendrecv" : "recvonly";
             transceiver.sender.setStreams?.(this.#streams[(0, exports.isScreen)(source) ? "screen" : "person"]);
-            const track = (source === "camera" && !this.#supportsScreens && tracks.get("screen")) || tracks.get(source);
+            const track = (source === "camera" && !this.supportsScreens && tracks.get("screen")) || tracks.get(source);
             void (0, palaver_call_js_1.assignTrack)(transceiver.sender, (isSending && track) || null).catch(() => { });
         }
     }

@@ -28,6 +28,7 @@ class RemotePeer {
     #owesOffer = false;
     #isOfferer = false;
     #isBundled = true;
+    #supportsScreens = false;
     #hasNegotiated = false;
     #generation;
     #firstGeneration = 0;
@@ -142,7 +143,7 @@ class RemotePeer {
     onRejected(rejected) {
         this.#handle(rejected, async () => {
             if (rejected.generation >= this.#firstGeneration)
-                await this.#abandon();
+                this.#abandon();
             this.#report("sdp_rejected", `${this.#name} cannot use the description of this side: ${rejected.message}`);
         });
     }
@@ -222,7 +223,8 @@ class RemotePeer {
         if (this.connection && !hasHungUp && !this.connection.hasDtlsState("failed"))
             return this.connection;
         const connection = this.#use(new palaver_peer_connection_js_1.PeerConnection(this.#client, this.address, this.#isBundled));
-        connection.addSections(["microphone", "camera"]);
+        connection.supportsScreens = this.#supportsScreens;
+        connection.addSections(["microphone", "camera", ...this.call.local.keys()]);
         this.assignTracks();
         return connection;
     }
@@ -240,7 +242,7 @@ class RemotePeer {
         }
         else {
             this.#hasOfferFailed = true;
-            if (!(error instanceof palaver_errors_js_1.PalaverError) && !connection?.isWorking)
+            if (!(error instanceof palaver_errors_js_1.PalaverError) && (!connection?.isWorking || this.#failedOffers > 0))
                 this.#disconnect();
             throw error;
         }
@@ -266,7 +268,7 @@ class RemotePeer {
         catch (error) {
             if (error.reason === "closed")
                 return;
-            await this.#abandon();
+            this.#abandon();
             return this.#reject(answer, "answer", error.message);
         }
         this.#onNegotiated();
@@ -302,27 +304,27 @@ class RemotePeer {
         return wins ? generation <= this.#deliveredGeneration : generation < this.#deliveredGeneration;
     }
     async #applyOffer({ sdp, transport, generation }) {
-        const [old, isBundled] = [this.connection, (0, palaver_peer_connection_js_1.hasBundle)(sdp)];
-        const fits = old?.isAnswered && transport === this.address.transport && !old.isReplacedBy(sdp) && (isBundled || !old.isBundled);
-        const connection = fits ? old : new palaver_peer_connection_js_1.PeerConnection(this.#client, this.address, isBundled);
-        try {
-            await connection.answer(sdp, this.#sentTracks);
-            if (this.#isClosed)
-                throw new palaver_errors_js_1.PalaverError("the connection was closed", "closed");
-        }
-        catch (error) {
-            if (fits)
-                await old.rollBack();
-            else
-                connection.close();
-            throw error;
-        }
-        if (!fits)
-            this.#use(connection);
+        const old = transport === this.address.transport && this.connection?.canAnswer(sdp) ? this.connection : undefined;
+        const isApplied = await old?.answer(sdp, this.#sentTracks).then(() => true, () => false);
+        const connection = old && isApplied ? old : this.#use(await this.#answerWithNewConnection(sdp));
         this.assignTracks();
         connection.generation = this.#firstGeneration = generation;
         [this.address.transport, this.#isBundled, this.#isOfferer, this.#deliveredGeneration] = [transport, connection.isBundled, false, 0];
         return connection;
+    }
+    async #answerWithNewConnection(sdp) {
+        const connection = new palaver_peer_connection_js_1.PeerConnection(this.#client, this.address, (0, palaver_peer_connection_js_1.hasBundle)(sdp));
+        try {
+            if (!this.#isClosed)
+                await connection.answer(sdp, this.#sentTracks);
+            if (this.#isClosed)
+                throw new palaver_errors_js_1.PalaverError("the connection was closed", "closed");
+            return connection;
+        }
+        catch (error) {
+            connection.close();
+            throw error;
+        }
     }
     #onAnswerFailed(offer, error) {
         const isOutdated = OUTDATED.includes(error.reason);
@@ -345,12 +347,12 @@ class RemotePeer {
         this.#owesOffer ||= !this.connection && !this.#problems.has("sdp_rejected");
         this.#report("sdp_rejected", `the ${type} of ${this.#name} cannot be used: ${cause}`);
     }
-    async #abandon() {
+    #abandon() {
         const { connection } = this;
         this.#owesOffer = false;
         this.#clearDeadline();
         if (connection?.isConnected || (connection?.isOffering && connection.isWorking))
-            await connection.rollBack();
+            connection.withdrawOffer();
         else
             this.#disconnect();
     }
@@ -374,6 +376,7 @@ class RemotePeer {
     }
     #disconnect() {
         this.#generation = this.generation;
+        this.#supportsScreens = this.connection?.supportsScreens ?? this.#supportsScreens;
         this.connection?.close();
         this.connection = undefined;
         this.#tracks.update([]);

@@ -119,7 +119,7 @@ export class Transport {
         this.needsRestart = false;
         if (iceRestart)
             this.updateIceServers();
-        if (iceRestart || !this.address.to || this.pc.signalingState === "stable") {
+        if (iceRestart || !this.address.to || !this.isOffering) {
             preferRedundancy(this.pc);
             await this.setLocalDescription(await this.pc.createOffer({ ...options, iceRestart }));
         }
@@ -137,7 +137,7 @@ export class Transport {
         }
         catch (error) {
             this.hold();
-            if (!this.address.to && this.pc.signalingState === "have-local-offer")
+            if (!this.address.to && this.isOffering)
                 await this.pc.setLocalDescription({ type: "rollback" });
             throw error;
         }
@@ -201,6 +201,10 @@ export class Transport {
     #addCandidate(candidate) {
         return this.whileOpen(this.pc.addIceCandidate(candidate)).catch((error) => console.debug("candidate refused", error));
     }
+    /** Whether a local offer awaits its answer. */
+    get isOffering() {
+        return this.pc.signalingState === "have-local-offer";
+    }
     get isAnswered() {
         return this.pc.currentRemoteDescription !== null;
     }
@@ -209,7 +213,7 @@ export class Transport {
      * stopped. Return false while an offer is pending, because a pending offer either restarts ICE or sets up a new connection.
      */
     async isPathLost(isSilent) {
-        if (!this.isAnswered || this.pc.signalingState !== "stable")
+        if (!this.isAnswered || this.isOffering)
             return false;
         if (isSilent || this.pc.connectionState !== "connected")
             return true;

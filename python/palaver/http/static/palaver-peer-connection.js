@@ -25,16 +25,22 @@ export class PeerConnection extends Transport {
     isBundled;
     /** Called when a received track gets or loses media, and when the attempt to connect has failed. */
     onChange = () => { };
+    /** Whether the peer labels its sections with `a=content`. Other peers would take a screen for a second camera. */
+    supportsScreens = false;
     /** Received tracks, including those that carry no media yet. */
     #tracks = new Map();
     /** Sections of the latest remote description; undefined before the first one. */
     #remoteSections;
     /** Certificate fingerprint of the peer. Each connection has a certificate of its own (RFC 8827 § 6.5). */
     #fingerprint = "";
-    /** Whether the peer labels its sections with `a=content`. Other peers would take a screen for a second camera. */
-    #supportsScreens = false;
     /** Transceivers that this side has added, by source. One that the peer has declined stays here, so that it is not offered again. */
     #added = new Map();
+    /** Added transceivers that no answer has covered yet. */
+    #unanswered = new Set();
+    /** Whether the peer has ever answered an offer of this connection. */
+    #wasOfferAnswered = false;
+    /** Whether the local description is an offer that this side has given up. */
+    #isWithdrawn = false;
     /** Streams that group tracks for lip synchronisation: microphone with camera, and the audio of a screen with its video. */
     #streams = { person: new MediaStream(), screen: new MediaStream() };
     /** Outcome that was reported to the node last. */
@@ -52,7 +58,7 @@ export class PeerConnection extends Transport {
         };
     }
     get isOffering() {
-        return this.pc.signalingState === "have-local-offer";
+        return super.isOffering && !this.#isWithdrawn;
     }
     /** Whether the connection has a negotiated section, and so is meant to connect. */
     get isInUse() {
@@ -76,6 +82,18 @@ export class PeerConnection extends Transport {
     isReplacedBy(sdp) {
         return sdp.includes("a=fingerprint:") && !sdp.includes(this.#fingerprint);
     }
+    /**
+     * Return whether this connection is the one to answer an offer. A connection's first own offer is never rolled back: Chromium then
+     * gathers no candidates for the answer, or stops playing the video that the connection has received so far.
+     */
+    canAnswer(sdp) {
+        const needsFirstRollback = super.isOffering && !this.#wasOfferAnswered;
+        return this.isAnswered && !needsFirstRollback && !this.isReplacedBy(sdp) && (!this.isBundled || hasBundle(sdp));
+    }
+    async setLocalDescription(description) {
+        await super.setLocalDescription(description);
+        this.#isWithdrawn = false;
+    }
     /** Local description, with `a=content:slides` in the sections of a screen and `a=content:main` in the others. */
     get sdp() {
         return partsOf(super.sdp).map((part) => {
@@ -86,9 +104,14 @@ export class PeerConnection extends Transport {
     }
     async accept(description) {
         await super.accept(description);
-        const { sdp = "" } = description;
+        const { type, sdp = "" } = description;
+        this.#wasOfferAnswered ||= type === "answer";
+        if (type === "answer")
+            this.#unanswered.clear();
+        else
+            this.#removeUnansweredSections();
         this.#remoteSections = sectionsOf(sdp);
-        this.#supportsScreens = /^a=content:/m.test(sdp);
+        this.supportsScreens = /^a=content:/m.test(sdp);
         this.#fingerprint = /^a=fingerprint:.*/m.exec(sdp)?.[0] ?? "";
         if (this.#remoteSections.length > 0)
             this.#failureTimer ??= setTimeout(() => (this.report("failed"), this.onChange()), BLOCKED_MS);
@@ -97,31 +120,22 @@ export class PeerConnection extends Transport {
     async answer(sdp, tracks) {
         this.hold();
         this.updateIceServers();
-        const unanswered = this.#unansweredSources();
         await this.accept({ type: "offer", sdp });
-        this.#removeSections(unanswered);
         this.assignTracks(tracks);
         preferRedundancy(this.pc);
         await this.whileOpen(this.pc.createAnswer().then((answer) => this.setLocalDescription(answer)));
     }
-    /** Return to the last completed negotiation. */
-    async rollBack() {
-        const unanswered = this.#unansweredSources();
-        if (this.isOffering)
-            await this.whileOpen(this.pc.setLocalDescription({ type: "rollback" }));
-        else if (this.pc.signalingState === "have-remote-offer")
-            await this.whileOpen(this.pc.setRemoteDescription({ type: "rollback" }));
-        this.#removeSections(unanswered);
+    /** Give up the open offer. The browser keeps that offer until the next description, because a rollback may stop the media. */
+    withdrawOffer() {
+        this.#isWithdrawn = true;
+        this.#removeUnansweredSections();
     }
-    #unansweredSources() {
-        return [...this.#added].filter(([, { currentDirection }]) => currentDirection === null).map(([source]) => source);
-    }
-    /** Stop the transceivers of an offer that was rolled back, which would return in every further offer. */
-    #removeSections(sources) {
-        for (const source of sources) {
-            const transceiver = this.#added.get(source);
-            if (transceiver?.mid === null)
-                transceiver.stop();
+    /** Stop the transceivers of an offer that gets no answer, which would return in every further offer. */
+    #removeUnansweredSections() {
+        for (const [source, transceiver] of this.#added) {
+            if (!this.#unanswered.delete(transceiver))
+                continue;
+            transceiver.stop();
             this.#added.delete(source);
         }
     }
@@ -154,12 +168,15 @@ export class PeerConnection extends Transport {
     /** Add a section for each of these sources that has none. Return whether one was added, which needs an offer. */
     addSections(sources) {
         // A peer without support for screens gets the screen in the camera's section.
-        const needed = new Set(sources.map((source) => (source === "screen" && !this.#supportsScreens ? "camera" : source)));
-        if (!this.#supportsScreens)
+        const needed = new Set(sources.map((source) => (source === "screen" && !this.supportsScreens ? "camera" : source)));
+        if (!this.supportsScreens)
             needed.delete("screenAudio");
         const missing = [...needed].filter((source) => !this.#added.has(source) && !this.#transceiverFor(source));
-        for (const source of missing)
-            this.#added.set(source, this.pc.addTransceiver(kindOf(source), { direction: "sendrecv" }));
+        for (const source of missing) {
+            const transceiver = this.pc.addTransceiver(kindOf(source), { direction: "sendrecv" });
+            this.#added.set(source, transceiver);
+            this.#unanswered.add(transceiver);
+        }
         return missing.length > 0;
     }
     /** Give each sender the track of its source, or none. */
@@ -169,7 +186,7 @@ export class PeerConnection extends Transport {
             const isSending = this.#transceiverFor(source) === transceiver;
             transceiver.direction = isSending ? "sendrecv" : "recvonly";
             transceiver.sender.setStreams?.(this.#streams[isScreen(source) ? "screen" : "person"]);
-            const track = (source === "camera" && !this.#supportsScreens && tracks.get("screen")) || tracks.get(source);
+            const track = (source === "camera" && !this.supportsScreens && tracks.get("screen")) || tracks.get(source);
             void assignTrack(transceiver.sender, (isSending && track) || null).catch(() => { }); // closed in the meantime
         }
     }
