@@ -118,6 +118,8 @@ class _MidRtpRouter(RtpRouter):
             self.learned_ssrc_table.clear()
         if receiver is not None:
             self.learned_ssrc_table[packet.ssrc] = receiver
+        elif packet.extensions.mid and packet.ssrc not in self.ssrc_table:
+            return None  # of a new section whose answer is on its way, and not of the only other one of its kind
         return super().route_rtp(packet)
 
     def route_rtcp(self, packet: AnyRtcpPacket) -> set[RtpReceiver | RtpSender]:

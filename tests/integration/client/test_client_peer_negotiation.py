@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import random
 import re
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
@@ -347,6 +348,37 @@ async def test_offer_is_not_repeated_while_its_receiver_is_suspended(monkeypatch
         call = await ada.call_peer(peer)
         await catch_up(ada, ada)
         assert call.generation == 1
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("seed", range(20))
+async def test_all_tracks_arrive_once_losses_resumes_and_crossing_offers_have_stopped(
+    seed: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name, seconds in {"ANSWER": 0.05, "CONNECT": 1, "ANSWERER_DELAY": 0.5, "MAX_DEADLINE": 4}.items():
+        monkeypatch.setattr(f"palaver.client.peer_negotiator.{name}_SECONDS", seconds)
+    chance, widths = random.Random(seed), ([80], [80])
+    async with meeting() as room:
+        clients = await room.pair()
+        for client in clients:
+            lose(client, "transportOffer", chance.randrange(2))
+        calls = [a.media.calls.start(b.room.you.id, [camera(80)]) for a, b in (clients, reversed(clients))]
+        for _ in range(14):
+            side, step = chance.randrange(2), chance.choice(["send", "send", "lose", "lose", "resume", "expire"])
+            if step == "send":
+                widths[side].append(widths[side][-1] + 16)
+                calls[side].send(camera(widths[side][-1]))
+            elif step == "lose":
+                lose(clients[side], chance.choice(["transportOffer", "transportAnswer"]))
+            elif step == "resume" and clients[side].state == "joined":
+                clients[side]._session._abandon_socket(1001, "")
+            elif step == "expire":
+                calls[side].has_expired = True
+                calls[side].on_change()
+            await asyncio.sleep(chance.choice([0, 0.003, 0.02, 0.1]))  # the spacing of the faults
+        await sees(calls[0], *widths[1])
+        await sees(calls[1], *widths[0])
+        assert [call.state for call in calls if call.ended.is_set()] == []
 
 
 # --- refusals ---

@@ -77,6 +77,14 @@ def test_rtp_tracks_with_one_payload_type_are_routed_by_mid() -> None:
     assert len(router.learned_ssrc_table) <= MAX_KNOWN_SOURCES
 
 
+def test_packets_of_a_section_whose_answer_has_not_arrived_do_not_reach_another_camera() -> None:
+    router, first = rtcdtlstransport.RtpRouter(), RTCRtpReceiver("video", SimpleNamespace(state="new"))
+    router.register_receiver(first, ssrcs=[5], payload_types=[96], mid="0")
+    known, early = RtpPacket(payload_type=96, ssrc=5), RtpPacket(payload_type=96, ssrc=6)
+    known.extensions.mid = early.extensions.mid = "1"
+    assert [router.route_rtp(known), router.route_rtp(early)] == [first, None]
+
+
 async def test_aiortc_receiver_estimates_the_bandwidth_of_all_its_videos_together(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
