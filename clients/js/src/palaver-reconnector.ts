@@ -17,8 +17,10 @@ const REDIAL_MS = 2000;
 const SEAT_RETRY_MS = 1000;
 /** Time by which a takeover or an overload can prolong a grace period, in ms. */
 const GRACE_EXTENSION_MS = 60_000;
-/** Time before the end of the grace period at which an unanswered attempt at the lost address starts again, in ms. */
-const LAST_CHANCE_MS = 1750;
+/** Time before the end of the grace period at which an unanswered attempt at the lost address starts for the last time, in ms. */
+const LAST_CHANCE_MS = 1900;
+/** Last part of the grace period, in ms. Attempts are twice as frequent then, which leaves time for the resumes of a crowd. */
+const ENDING_MS = 3000;
 /**
  * Number of failed WebSockets after which a browser delays the next one by more than a second, by its name in the user agent. Chromium
  * counts per process (websocket_throttler.cc), and Firefox per address (RFC 6455 § 7.2.3).
@@ -91,6 +93,11 @@ export class Reconnector {
     return this.seat !== null && this.#sinceLossMs() < 2.5 * this.seat.pingMs + this.seat.graceMs + GRACE_EXTENSION_MS;
   }
 
+  /** Rest of a grace period that has begun with the loss, in ms. */
+  get #graceMs(): number {
+    return (this.seat?.graceMs ?? 0) - this.#sinceLossMs();
+  }
+
   /** Wait before a refused join is repeated on its socket. An earlier repetition would only meet a rate limit again. */
   pauseOnSocket({ reason, waitMs }: RequestRefused): Promise<void> {
     return this.pause(reason === "rate_limited" && waitMs !== null ? waitMs : this.#limit(waitMs ?? this.#nextBackoffMs()));
@@ -129,16 +136,18 @@ export class Reconnector {
 
   /** Shorten a delay that could cost the seat. `spentMs` has passed since the previous attempt began. */
   #limit(ms: number, spentMs = 0): number {
-    return this.#mayHaveSeat ? Math.min(ms, Math.max(0, SEAT_RETRY_MS * (0.75 + Math.random() / 2) - spentMs)) : ms;
+    const meanMs = this.#graceMs > 0 && this.#graceMs < ENDING_MS ? SEAT_RETRY_MS / 2 : SEAT_RETRY_MS;
+    return this.#mayHaveSeat ? Math.min(ms, Math.max(0, meanMs * (0.75 + Math.random() / 2) - spentMs)) : ms;
   }
 
   /**
    * Return the timeout of an attempt. A handshake that a failed proxy has swallowed looks like one in a busy node's queue, so only the
-   * lost address gets a new one, once, while there is still time to resume.
+   * lost address gets new ones: halfway to the last chance of a resume, and at that chance.
    */
   #timeoutMs(url: string): number {
-    const restMs = url === this.#lostUrl && this.seat ? this.seat.graceMs - LAST_CHANCE_MS - this.#sinceLossMs() : 0;
-    return restMs > REDIAL_MS ? Math.min(restMs, RECONNECT_MS) : RECONNECT_MS;
+    const restMs = this.#graceMs - LAST_CHANCE_MS;
+    if (url !== this.#lostUrl || !(restMs > REDIAL_MS)) return RECONNECT_MS;
+    return Math.min(restMs > 3 * REDIAL_MS ? restMs / 2 : restMs, RECONNECT_MS);
   }
 
   #nextBackoffMs(): number {

@@ -117,7 +117,7 @@ class NodeSelector:
     def refused(self, reason: str = "") -> bool:
         """Exclude the current URL after a permanent refusal, and return whether another URL is left to try.
 
-        The other nodes of the same cluster are excluded, too, unless the `reason` is a missing login, which may work only at home.
+        The other nodes of the same cluster are excluded, too, unless `reason` is a missing login, which may work only at home.
         """
         excluded = {self.current}
         if self.current in self._cluster and (reason != "unauthenticated" or self.current == self.home):

@@ -30,8 +30,10 @@ SEAT_RETRY_SECONDS = 1.0
 """Mean of the longest interval between two attempts at a URL while a node may have the seat, in seconds. Varies by a quarter."""
 GRACE_EXTENSION_SECONDS = 60.0
 """Time by which a takeover or an overload can prolong a grace period, in seconds."""
-LAST_CHANCE_SECONDS = 1.75
-"""Time before the end of the grace period at which an unanswered attempt at the lost URL starts again, in seconds."""
+LAST_CHANCE_SECONDS = 1.9
+"""Time before the end of the grace period at which an unanswered attempt at the lost URL starts for the last time, in seconds."""
+ENDING_SECONDS = 3.0
+"""Last part of the grace period, in seconds. Attempts are twice as frequent then, which leaves time for the resumes of a crowd."""
 KNOCK_SECONDS = 0.9
 """Interval at which a guest asks to be admitted to a locked room, in seconds."""
 RETRY_SECONDS = 3.0
@@ -116,6 +118,11 @@ class Reconnector:
         seconds: float = (2.5 * self.seat["pingMs"] + self.seat.get("graceMs", 0)) / 1000 + GRACE_EXTENSION_SECONDS
         return self._now() - self._lost_at < seconds
 
+    @property
+    def _grace_seconds(self) -> float:
+        """Rest of a grace period that has begun with the loss."""
+        return self._lost_at + float((self.seat or {}).get("graceMs", 0)) / 1000 - self._now()
+
     def seconds_on_socket(self, refusal: RequestRefused) -> float:
         """Return the delay before a refused join is repeated on its socket. An earlier one would only meet a rate limit again."""
         if refusal.wait is None:
@@ -126,18 +133,19 @@ class Reconnector:
         """Shorten a delay that could cost the seat. `spent` seconds have passed since the previous attempt began."""
         if not self._may_have_seat:
             return seconds
-        return min(seconds, max(0.0, SEAT_RETRY_SECONDS * (0.75 + self.rng.random() / 2) - spent))
+        mean = SEAT_RETRY_SECONDS / 2 if 0 < self._grace_seconds < ENDING_SECONDS else SEAT_RETRY_SECONDS
+        return min(seconds, max(0.0, mean * (0.75 + self.rng.random() / 2) - spent))
 
     def _timeout(self, url: str) -> float | None:
         """Return the timeout of an attempt, in seconds, or None for that of `connect`.
 
-        A handshake that a failed proxy has swallowed looks like one in a busy node's queue, so only the lost URL gets a new one,
-        once, while there is still time to resume.
+        A handshake that a failed proxy has swallowed looks like one in a busy node's queue, so only the lost URL gets new ones:
+        halfway to the last chance of a resume, and at that chance.
         """
-        if url != self._lost_url or self.seat is None:
+        rest = self._grace_seconds - LAST_CHANCE_SECONDS
+        if url != self._lost_url or rest <= REDIAL_SECONDS:
             return None
-        rest: float = self._lost_at + self.seat.get("graceMs", 0) / 1000 - LAST_CHANCE_SECONDS - self._now()
-        return rest if rest > REDIAL_SECONDS else None
+        return rest / 2 if rest > 3 * REDIAL_SECONDS else rest
 
     async def open(self, cause: ClientError, get_token: Callable[[], Awaitable[str]]) -> SessionSocket:
         """Get a token, and return a socket to the first node that answers. `cause` is the previous error. Raise ClientError."""

@@ -11,7 +11,8 @@ const BACKOFF_LIMIT_MS = 10_000;
 const REDIAL_MS = 2000;
 const SEAT_RETRY_MS = 1000;
 const GRACE_EXTENSION_MS = 60_000;
-const LAST_CHANCE_MS = 1750;
+const LAST_CHANCE_MS = 1900;
+const ENDING_MS = 3000;
 const TOLERATED_FAILURES = { Chrome: 12, Firefox: 4 };
 const VIOLATION_MS = 20;
 const KNOCK_MS = 900;
@@ -59,6 +60,9 @@ class Reconnector {
     get #mayHaveSeat() {
         return this.seat !== null && this.#sinceLossMs() < 2.5 * this.seat.pingMs + this.seat.graceMs + GRACE_EXTENSION_MS;
     }
+    get #graceMs() {
+        return (this.seat?.graceMs ?? 0) - this.#sinceLossMs();
+    }
     pauseOnSocket({ reason, waitMs }) {
         return this.pause(reason === "rate_limited" && waitMs !== null ? waitMs : this.#limit(waitMs ?? this.#nextBackoffMs()));
     }
@@ -87,11 +91,14 @@ class Reconnector {
         });
     }
     #limit(ms, spentMs = 0) {
-        return this.#mayHaveSeat ? Math.min(ms, Math.max(0, SEAT_RETRY_MS * (0.75 + Math.random() / 2) - spentMs)) : ms;
+        const meanMs = this.#graceMs > 0 && this.#graceMs < ENDING_MS ? SEAT_RETRY_MS / 2 : SEAT_RETRY_MS;
+        return this.#mayHaveSeat ? Math.min(ms, Math.max(0, meanMs * (0.75 + Math.random() / 2) - spentMs)) : ms;
     }
     #timeoutMs(url) {
-        const restMs = url === this.#lostUrl && this.seat ? this.seat.graceMs - LAST_CHANCE_MS - this.#sinceLossMs() : 0;
-        return restMs > REDIAL_MS ? Math.min(restMs, palaver_happy_eyeballs_js_1.RECONNECT_MS) : palaver_happy_eyeballs_js_1.RECONNECT_MS;
+        const restMs = this.#graceMs - LAST_CHANCE_MS;
+        if (url !== this.#lostUrl || !(restMs > REDIAL_MS))
+            return palaver_happy_eyeballs_js_1.RECONNECT_MS;
+        return Math.min(restMs > 3 * REDIAL_MS ? restMs / 2 : restMs, palaver_happy_eyeballs_js_1.RECONNECT_MS);
     }
     #nextBackoffMs() {
         const longest = this.#round ? Math.min(BACKOFF_LIMIT_MS, BACKOFF_MS * 2 ** (this.#round - 1)) : INITIAL_JITTER_MS;
