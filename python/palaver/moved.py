@@ -101,7 +101,7 @@ client.codec: client.wire
 client.media: client.sources Media=MediaController SOURCES=DEFAULT_SOURCES Sources=LocalTracks
 client.node_selector: client.route MAX_ALTERNATIVES=MAX_URLS Route=NodeSelector alternatives=redirect_urls
 client.peer_calls: Answering=CallHandler
-client.pending_requests: client.calls Call=PendingRequest Calls=PendingRequests OF_ONE_SOCKET=SOCKET_BOUND_METHODS
+client.pending_requests: client.calls OF_ONE_SOCKET=SOCKET_BOUND_METHODS
 client.reconnector: client.race client.way_back WayBack=Reconnector first=first_success
 client.recording: GATHER_SECONDS=TRACK_WAIT_SECONDS check=check_path
 client.session: BACKOFF_LIMIT_SECONDS=palaver.client.reconnector.BACKOFF_LIMIT_SECONDS

@@ -61,6 +61,8 @@ GONE = {
     "palaver.cli.member_table.plain",  # a View shows members, as it shows rooms
     "palaver.cli.member_table.table",
     "palaver.cli.members.watched",
+    "palaver.client.calls.Call",  # a request belongs to a queue, which sends and repeats it
+    "palaver.client.calls.Calls",
     "palaver.client.session.SILENT_BEATS",  # a client counts no beats: it asks a silent node, and waits for its answer
     "palaver.bench.minting",  # auth/tokens.py is quick enough
     "palaver.bench.scenario.Option",  # `adjusted` takes what stages have

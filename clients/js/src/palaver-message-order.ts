@@ -1,6 +1,6 @@
 /** Order of one sender's messages across network faults: the sender repeats lost ones, and the receiver marks late ones. */
 
-import type { Events, SendMessageResult } from "./protocol.js";
+import type { Events, SendMessage, SendMessageResult } from "./protocol.js";
 
 /** Maximum number of messages that a client repeats. A node recognizes as many by their ids. */
 const MAX_REPEATED = 64;
@@ -21,7 +21,7 @@ export class SentMessages {
     if (this.#requests.size > MAX_REPEATED + 1) this.#requests.delete(this.#requests.keys().next().value ?? "");
   }
 
-  /** Exclude the messages so far from repetition, which could undo a moderator's deletion. */
+  /** Exclude the messages so far from repetition, which could undo a moderator's deletion or reach a stranger. */
   withdraw(): void {
     for (const id of this.#requests.keys()) this.#requests.set(id, null);
   }
@@ -32,7 +32,7 @@ export class SentMessages {
   }
 
   /** Record the room's chat mode. When the chat opens, yield the repetitions of the last resume once more. */
-  *followChat(chat?: string): Generator<string, void> {
+  *followChat(chat?: string): Generator<SendMessage, void> {
     const wasClosed = this.#isChatClosed;
     this.#isChatClosed = chat === "moderators";
     if (!wasClosed || this.#isChatClosed) return;
@@ -40,13 +40,13 @@ export class SentMessages {
     this.#unconfirmedAfter = null;
   }
 
-  /** Yield notifications that repeat the messages after `lastId`. Yield none for an unknown id, so that none is overtaken. */
-  *repeatAfter(lastId: string | null | undefined): Generator<string, void> {
+  /** Yield the params that repeat the messages after `lastId`. Yield none for an unknown id, so that none is overtaken. */
+  *repeatAfter(lastId: string | null | undefined): Generator<SendMessage, void> {
     let isMissing = false;
     for (const [id, request] of this.#requests) {
       if (isMissing && request) {
         const params = { ...JSON.parse(request.text).params, repeats: { at: request.at } };
-        if (!params.lossy) yield JSON.stringify({ jsonrpc: "2.0", method: "sendMessage", params });
+        if (!params.lossy) yield params;
       }
       isMissing ||= id === lastId;
     }

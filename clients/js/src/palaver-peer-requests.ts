@@ -86,7 +86,9 @@ export class PeerRequests {
       if (this.#running > MAX_RUNNING) throw new PeerRefused("limit", "too many concurrent requests");
       await reply({ result: (await handler(params, from)) ?? null });
     } catch (error) {
-      await reply({ error: errorReply(method, error) }).catch(() => {}); // the caller has left
+      const refuse = (cause: unknown) => reply({ error: errorReply(method, cause) });
+      // The data of a refusal may be no JSON, or too large. Any other failure means that the caller has left.
+      await refuse(error).catch((cause) => (cause instanceof TypeError || cause.reason === "too_large") && refuse(cause)).catch(() => {});
     } finally {
       this.#running--;
     }

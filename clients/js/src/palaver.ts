@@ -25,10 +25,11 @@ import { LateMessages, SentMessages } from "./palaver-message-order.js";
 import { PeerRequests, type Answering } from "./palaver-peer-requests.js";
 import { joinRetryMs, Reconnector, type ReconnectAttempt } from "./palaver-reconnector.js";
 import { newId, PendingRequests } from "./palaver-requests.js";
-import type { CallOptions, CallArguments, EncodedRequest, Result, Saying } from "./palaver-requests.js";
+import type { CallOptions, CallArguments, Result, Saying } from "./palaver-requests.js";
 import { Room, type Leases, type RoomDetails, type LocalPeer, type Peer, type Producer } from "./palaver-room.js";
 import { type RoomHint, Route } from "./palaver-route.js";
 import type { Limits } from "./palaver-subscriptions.js";
+import { byteLength, encodeRequest } from "./palaver-text.js";
 import { UnreliableChannel } from "./palaver-unreliable-channel.js";
 import type { AuthResult, Events, Join, JoinResult, SessionInfo, Verbs } from "./protocol.js";
 
@@ -48,11 +49,13 @@ export interface StateChange extends Partial<Omit<ReconnectAttempt, "error">> {
   error?: Error & { reason?: string };
 }
 
-/** Event parameters by event name: the events of the protocol, and three that the client itself emits. */
+/** Event parameters by event name: the events of the protocol, and those that the client itself emits. */
 export interface ClientEvents extends Events {
   /** `late` is set if a newer message of the same sender has arrived before, which takes a network fault. */
   message: Events["message"] & { late?: true };
   state: StateChange;
+  /** A resume has found the room without its lock, with a stranger, and without these acknowledged messages. They are not repeated. */
+  messagesWithheld: { ids: string[] };
   /** The node has sent the full room state. `fresh` means a new session, in which your earlier producers and consumers no longer exist. */
   snapshot: { fresh: boolean };
   /** `you`, `room`, `peers` or `producers` may have changed, through an event or one of your requests. */
@@ -74,13 +77,15 @@ const REQUEST_MS = 15_000;
 /** Requests that set up media, and their timeout in ms. A call rebuilds all connections if one fails, which adds work for a busy node. */
 const MEDIA_SETUP = ["sdpOffer", "createProducer", "createConsumer", "resumeConsumer"];
 const MEDIA_SETUP_MS = 60_000;
-/** Delay before an offer is repeated that the media node has not answered in time, in ms. */
-const OFFER_RETRY_MS = 1000;
+/** Size of a join that fits, with its envelope, into a node's default limit before authentication, in bytes. */
+const SMALL_JOIN_BYTES = 4096 - 128;
 /** Time for which a busy node may hold a join with `keepWaiting`, in ms. */
 const KEEP_WAITING_MS = 60_000;
 const PEER_REQUEST_MS = 10_000;
 /** Close codes of a socket that has been without a session for too long, or for too many requests. A bad token gets an error reply. */
 const UNAUTHENTICATED = [4501, 4505];
+/** Close codes for an oversized message. Daphne allows only the second. */
+const OVERSIZED = [1009, 4409];
 const SESSION_ENDS = [4502, 4503, 4504, 4506];
 /** Maximum number of redirects during the first join, which ends redirect loops. */
 const MAX_REDIRECTS = 4;
@@ -122,10 +127,15 @@ export class Palaver extends Emitter<ClientEvents> {
   #needsOtherNode = false;
   /** Timeout of a join, in ms. Doubles after each timeout, because a slow line may need longer for a large reply. */
   #joinMs = REQUEST_MS;
-  #requests = new PendingRequests();
+  #requests = new PendingRequests(this.#send.bind(this), () => ["joined", "open"].includes(this.state) || this.#silent !== null);
+  #authenticatedSocket: Socket | null = null;
   #room = new Room();
   #peerRequests = new PeerRequests((params, options) => this.call("sendMessage", params, options));
-  #leaseKeeper = new LeaseKeeper(this.#room.leases, this.#request.bind(this), this.#onEvent.bind(this));
+  #leaseKeeper = new LeaseKeeper(
+    this.#room.leases,
+    (method, params, expiresAt) => this.#request(method, params, expiresAt && Math.round(expiresAt - performance.now())),
+    this.#onEvent.bind(this),
+  );
   #absentPeers = new AbsentPeers(this.#room, {
     isJoined: () => this.state === "joined",
     keepPeers: (params, timeoutMs) => this.call("keepPeers", params, { timeoutMs }),
@@ -214,8 +224,9 @@ export class Palaver extends Emitter<ClientEvents> {
   authenticate(token: Token = "", room?: string): Promise<AuthResult> {
     return this.#start("authenticate", token, async () => {
       const result = await this.#authenticate(room);
+      this.state = "open";
+      this.#requests.resume();
       this.#setState("open");
-      for (const message of this.#requests.messages) this.#send(message);
       return result;
     });
   }
@@ -234,38 +245,29 @@ export class Palaver extends Emitter<ClientEvents> {
   /**
    * Send a protocol request and return the result. The request is queued while the client connects, and is sent again after a resume, which
    * is safe because all built-in methods are idempotent if the caller chooses the `id` of created objects. A method of the application
-   * (`app.…`) may then run twice. If the node asks for a retry after a delay, the client retries within `timeoutMs`.
+   * (`app.…`) may then run twice. If the node asks for a retry after a delay, the client retries within `timeoutMs`. Messages,
+   * attributes, moderation and `app.` methods take effect in the order of their calls. Reject with a TypeError for a value that is not JSON.
    */
   call<Verb extends KeyOrString<Verbs>>(method: Verb, ...args: CallArguments<Verb>): Promise<Result<Verb>>;
   async call(method: string, params: any = {}, { timeoutMs }: CallOptions = {}): Promise<any> {
-    const expiresAt = performance.now() + (timeoutMs ?? (MEDIA_SETUP.includes(method) ? MEDIA_SETUP_MS : REQUEST_MS));
-    if (method !== "claim" && method !== "release") return this.#request(method, params, expiresAt);
-    return this.#leaseKeeper.call(method, params, expiresAt).finally(() => this.emit("changed", {}));
+    if (method !== "claim" && method !== "release") return this.#request(method, params, timeoutMs);
+    return this.#leaseKeeper.call(method, params, performance.now() + (timeoutMs ?? REQUEST_MS)).finally(() => this.emit("changed", {}));
   }
 
-  async #request(method: string, params: any, expiresAt = performance.now() + REQUEST_MS): Promise<any> {
-    const uniqueId = method.startsWith("app.") ? newId() : ""; // by which the node recognizes a repetition
-    for (;;) {
-      if (this.state === "closed" || this.state === "idle") {
-        const cause = this.#closeError ? `the session has ended: ${this.#closeError.message}` : "not in a room";
-        throw new PalaverError(`${method}: ${cause}`, "wrong_state");
-      }
-      try {
-        const maySend = ["joined", "open"].includes(this.state) || this.#silent !== null;
-        return await this.#call(method, params, Math.round(expiresAt - performance.now()), maySend, (result) => {
-          this.#room.applyReply(method, params, result);
-          if (method === "refreshToken") this.#credentials.storeRenewed(result.token ?? params.token);
-          if (result.iceServers && !method.startsWith("app.")) this.iceServers = result.iceServers;
-          this.emit("changed", {});
-          return result;
-        }, uniqueId);
-      } catch (error) {
-        if (!(error instanceof RequestRefused)) throw error;
-        const waitMs = error.waitMs ?? (method === "sdpOffer" && error.reason === "timeout" ? OFFER_RETRY_MS : null);
-        if (waitMs === null || performance.now() + waitMs > expiresAt) throw error;
-        await this.#sleep(waitMs);
-      }
+  async #request(method: string, params: any, timeoutMs?: number): Promise<any> {
+    if (this.state === "closed" || this.state === "idle") {
+      const cause = this.#closeError ? `the session has ended: ${this.#closeError.message}` : "not in a room";
+      throw new PalaverError(`${method}: ${cause}`, "wrong_state");
     }
+    const options = { timeoutMs: timeoutMs ?? (MEDIA_SETUP.includes(method) ? MEDIA_SETUP_MS : REQUEST_MS), isPatient: timeoutMs === undefined };
+    return this.#requests.run(method, params, options, (result, text) => {
+      if (method === "sendMessage" && params.id) this.#sentMessages.add(text, result);
+      this.#room.applyReply(method, params, result);
+      if (method === "refreshToken") this.#credentials.storeRenewed(result.token ?? params.token);
+      if (result.iceServers && !method.startsWith("app.")) this.iceServers = result.iceServers;
+      this.emit("changed", {});
+      return result;
+    });
   }
 
   /**
@@ -274,6 +276,7 @@ export class Palaver extends Emitter<ClientEvents> {
    * the SFU's data channel if there is one. Reject with RequestRefused if `to` names nobody in the room.
    */
   async say(data: unknown, { topic = "chat", ...delivery }: Saying = {}): Promise<string> {
+    if (data === undefined) throw new TypeError("say: data is undefined, which JSON cannot carry: send null");
     const message = { topic, data, ...delivery, id: newId() };
     const isLossy = delivery.lossy && !delivery.keep && this.#room.acceptsMessage(delivery.to);
     if (isLossy && this.#unreliableChannel.send(message)) return message.id;
@@ -326,28 +329,22 @@ export class Palaver extends Emitter<ClientEvents> {
 
   /** Send `leave` without waiting for the reply. Also needed during a join, because the node may have created the session already. */
   #sendLeave(params = {}): void {
-    if (this.#joinParams && this.state !== "closed") this.#call("leave", params, REQUEST_MS, true, () => {}).catch(() => {});
+    if (this.#joinParams && this.state !== "closed") this.#callNow("leave", params).catch(() => {});
   }
 
   // ---- requests
 
-  #call<Result>(
-    method: string, params: object, timeoutMs: number, send: boolean, onResult: (result: any) => Result, uniqueId = "",
-  ): Promise<Result> {
-    const { message, reply } = this.#requests.create(method, params, timeoutMs, (result): Result => {
-      if (method === "sendMessage" && "id" in params && params.id) this.#sentMessages.add(message.text, result);
-      return onResult(result);
-    }, uniqueId);
-    if (send) this.#send(message);
-    return reply;
+  /** Send a request without waiting for a join or resume. */
+  #callNow(method: string, params: object, onResult = (result: any) => result, timeoutMs = REQUEST_MS): Promise<any> {
+    return this.#requests.run(method, params, { timeoutMs, isDirect: true }, onResult);
   }
 
-  /** Send a request on the socket that has the session, a `join` on the new one, and `leave` on both. */
-  #send({ method, text }: EncodedRequest): void {
+  /** Send a request on the socket that has the session, an `auth` or `join` on the new one, and `leave` on both. */
+  #send(method: string, text: string): void {
     if (method === "leave" || method === "disconnect") this.#doubtsCloseCodes = false;
     if (method === "leave") this.#leaseKeeper.setPeer("", "left");
     if (method === "leave") this.#suspectedEnd = new ConnectionLost(1000, "you left");
-    const sockets = method === "join" || !this.#silent ? [this.#socket] : [this.#silent.socket, method === "leave" ? this.#socket : null];
+    const sockets = ["auth", "join"].includes(method) || !this.#silent ? [this.#socket] : [this.#silent.socket, method === "leave" ? this.#socket : null];
     for (const socket of sockets) if (socket?.readyState === OPEN) socket.send(text);
   }
 
@@ -379,7 +376,14 @@ export class Palaver extends Emitter<ClientEvents> {
 
   async #authenticate(room?: string): Promise<AuthResult> {
     await this.#connect(room);
-    return this.#call("auth", { token: await this.#credentials.token() }, REQUEST_MS, true, (reply) => reply).catch(this.#credentials.rethrow);
+    return this.#sendAuth(await this.#credentials.token()).catch(this.#credentials.rethrow);
+  }
+
+  #sendAuth(token: string | undefined): Promise<AuthResult> {
+    return this.#callNow("auth", { token }, (reply) => {
+      [this.#authenticatedSocket, this.#requests.maxBytes] = [this.#socket, reply.limits?.messageBytes ?? Infinity];
+      return reply;
+    });
   }
 
   /** Join for the first time. Follow redirects, retry while a node is unavailable, and with `shouldWait` also after transient refusals. */
@@ -437,8 +441,15 @@ export class Palaver extends Emitter<ClientEvents> {
     const token = await this.#credentials.token();
     const params = { ...this.#joinParams, ...(call && { call }), ...(keepWaiting && { keepWaiting }), token };
     const join = async (params: object): Promise<void> => {
-      if (!socket || socket !== this.#socket) throw new ConnectionLost(1006);
-      const reply = this.#call("join", params, this.#joinMs + (keepWaiting ? KEEP_WAITING_MS : 0), true, this.#onJoined.bind(this));
+      const sendJoin = () => {
+        if (!socket || socket !== this.#socket) throw new ConnectionLost(1006);
+        return this.#callNow("join", params, this.#onJoined.bind(this), this.#joinMs + (keepWaiting ? KEEP_WAITING_MS : 0));
+      };
+      const isNew = socket && socket === this.#socket && socket !== this.#authenticatedSocket;
+      // `wrong_state` means that a header of the handshake, or a refused join, has authenticated the socket.
+      const reply = isNew && byteLength(encodeRequest("join", params)) > SMALL_JOIN_BYTES
+        ? this.#sendAuth(token).then(sendJoin, (error) => (error.reason === "wrong_state" ? sendJoin() : Promise.reject(error)))
+        : sendJoin();
       reply.catch((error) => error.reason === "timeout" && !error.code && (this.#joinMs = Math.min(2 * this.#joinMs, 4 * REQUEST_MS)));
       if (this.#silent) {
         this.#mayReplaceItself = true;
@@ -485,7 +496,7 @@ export class Palaver extends Emitter<ClientEvents> {
 
   /** Whether a `join` awaits its reply. */
   get #isJoining(): boolean {
-    return this.#requests.messages.some(({ method }) => method === "join");
+    return this.#requests.sent.some(({ method }) => method === "join");
   }
 
   #isInUse(socket: Socket): boolean {
@@ -504,6 +515,12 @@ export class Palaver extends Emitter<ClientEvents> {
     const error = new ConnectionLost(code, text);
     if (!hadSession && UNAUTHENTICATED.includes(code)) Object.assign(error, { reason: "timeout", final: false });
     if (isInDoubt) Object.assign(error, { final: false }); // a proxy may have chosen the code, so ask the node by a resume
+    if (hadSession && (OVERSIZED.includes(code) || code === 4505)) {
+      // Requests have caused the close. They fail, and the session goes on.
+      if (code === 4505) this.#sentMessages.withdraw();
+      else this.#requests.failLargest(error.message);
+      Object.assign(error, { final: false });
+    }
     const mayHaveEnded = hadSession && (isInDoubt ? SESSION_ENDS.includes(code) : code === 4504 && this.#mayReplaceItself);
     if (mayHaveEnded) this.#suspectedEnd = new ConnectionLost(code, text);
     const isLost = (method: string) => (method === "heartbeat" ? hadSession : !silent && ["auth", "join"].includes(method));
@@ -675,7 +692,7 @@ export class Palaver extends Emitter<ClientEvents> {
   #deliver(type: string, params: any, isInSnapshot: boolean): void {
     if (type === "message" && this.#lateMessages.record(params, isInSnapshot)) params.late = true;
     else if (type === "messagesDeleted" && params.identity === this.you?.identity) this.#sentMessages.withdraw();
-    else if (type === "roomUpdated") for (const text of this.#sentMessages.followChat(params.chat)) this.#socket?.send(text);
+    else if (type === "roomUpdated") this.#requests.repeatMessages(this.#sentMessages.followChat(params.chat), REQUEST_MS);
     this.emit(type, params);
   }
 
@@ -709,6 +726,8 @@ export class Palaver extends Emitter<ClientEvents> {
     this.iceServers = (reply.iceServers ?? []) as RTCIceServer[];
     this.#hasDataChannels = reply.dataChannels ?? false;
     this.limits = reply.limits ?? {};
+    this.#authenticatedSocket = this.#socket;
+    [this.#requests.maxBytes, this.#requests.nodeHasQueues] = [reply.limits?.["messageBytes"] ?? Infinity, Boolean(reply.session.hasQueues)];
     const hadJoined = this.you !== null;
     const resumed = hadJoined && reply.resumed;
     if (!resumed && hadJoined) {
@@ -719,10 +738,10 @@ export class Palaver extends Emitter<ClientEvents> {
     }
     this.#leaseKeeper.setPeer(reply.you.peer);
     this.#sentMessages.followResume(); // a missed event must not cause the previous repetitions
-    // Before the events, because their listeners may send newer requests.
-    for (const text of this.#sentMessages.repeatAfter(reply.you.lastMessage)) this.#socket?.send(text);
-    for (const message of this.#requests.messages) this.#send(message);
+    const withheld = resumed && !Array.isArray(reply.missed) ? this.#withholdMessages(reply) : [];
     this.state = "joined";
+    // Before the events, because their listeners may send newer requests.
+    this.#requests.resume(this.#sentMessages.repeatAfter(reply.you.lastMessage), REQUEST_MS);
     if (resumed && Array.isArray(reply.missed)) {
       this.#room.details = reply.room;
       for (const { method, params } of reply.missed as { method: string; params: any }[])
@@ -735,6 +754,7 @@ export class Palaver extends Emitter<ClientEvents> {
       this.emit("changed", {});
     }
     this.#seq = reply.seq;
+    if (withheld.length > 0) this.emit("messagesWithheld", { ids: withheld });
     this.#sentMessages.followResume(reply.you.lastMessage, reply.room.chat);
     if (this.#credentials.isDue) void this.#credentials.renew(this); // `setToken` was called while the join was in flight
     const onTimeout = (timeoutMs: number) => this.#onSilence(timeoutMs === NETWORK_CHANGED_MS);
@@ -742,9 +762,23 @@ export class Palaver extends Emitter<ClientEvents> {
     this.emit("state", { state: "joined", resumed: Boolean(resumed) });
   }
 
+  /**
+   * Give up the messages that were meant for a locked room, if the snapshot has no lock, and a stranger. Return the ids of those that a node
+   * has acknowledged. The calls of the others fail.
+   */
+  #withholdMessages({ room, peers, you }: JoinResult): string[] {
+    const known = new Set([...this.peers.values()].map(({ identity }) => identity));
+    if (!this.room?.locked || room.locked || peers.every(({ identity }) => known.has(identity))) return [];
+    const ids = [...this.#sentMessages.repeatAfter(you.lastMessage)].map(({ id }) => id ?? "");
+    this.#sentMessages.withdraw();
+    const conflict = { code: -32008, message: "the room has lost its lock, and has a stranger", data: { reason: "conflict" } };
+    this.#requests.fail(new RequestRefused("sendMessage", conflict), (method) => method === "sendMessage");
+    return ids;
+  }
+
   /** Send a heartbeat. Return the size of the unanswered requests, which may still be ahead of the heartbeat, in bytes. */
   #sendHeartbeat(): number {
-    const [sentAt, bytesAhead] = [performance.now(), new Blob(this.#requests.messages.map(({ text }) => text)).size];
+    const [sentAt, bytesAhead] = [performance.now(), this.#requests.sent.reduce((sum, { bytes }) => sum + bytes, 0)];
     this.call("heartbeat", { t: Date.now(), rttMs: this.rttMs ?? undefined, seqSeen: this.#seq }).then(
       ({ serverTime, nodes }) => {
         if (nodes) this.#route.setClusterUrls(nodes);

@@ -110,7 +110,7 @@ class Client:
     async def authenticate(self) -> dict[str, Any]:
         """Authenticate without joining, for requests that need no room. `join` authenticates by itself."""
         await self._session.open()
-        return await self._session.call_now("auth", {"token": await self._session.token() or None})
+        return await self._session.authenticate(await self._session.token() or None)
 
     async def join(
         self,
@@ -224,7 +224,8 @@ class Client:
 
         `seconds` is the timeout. Params that are None are omitted, except for an application's methods (`app.…`). While the
         client reconnects, the request waits; after a resume it is sent again, which is safe for all built-in methods (pass an
-        `id` when creating something). Raise RequestRefused, RequestTimeout, SessionLost or ConnectionLost.
+        `id` when creating something). Messages, attributes, moderation and `app.` methods take effect in the order of their
+        calls. Raise RequestRefused, RequestTimeout, SessionLost or ConnectionLost, and TypeError for a value that is not JSON.
         """
         return await self._session.call(method, named if params is None else {**params, **named}, seconds)
 
@@ -242,7 +243,7 @@ class Client:
         The recipients get an event `message`. With `keep`, later participants get the message when they join. A `lossy` message
         uses a data channel to the media node if there is one, and may get lost.
 
-        Raise RequestRefused, for example if nobody in `to` is in the room.
+        Raise RequestRefused, for example if nobody in `to` is in the room, and TypeError for data that are not JSON.
         """
         id = new_id()
         if lossy and not keep and self.room.can_send_message(to):

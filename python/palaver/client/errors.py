@@ -42,7 +42,7 @@ class ConnectionLost(ClientError):
 
     reconnect: bool = True
     is_remote = False
-    """Whether the code is from a CLOSE frame of the other side, which may be a proxy."""
+    """Whether the code is from the other side, which may be a proxy."""
     status: int | None = None
     """HTTP status of a server that refused the WebSocket handshake."""
     retry_after: float = 0.0

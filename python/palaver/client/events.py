@@ -45,6 +45,7 @@ LOCAL = {
     "reconnecting": "the socket was lost; {attempt, waitSeconds, reason, url}",
     "resumed": "the session continues; the missed events came before this one; {}",
     "rejoined": "the session was lost with its producers and consumers, and the client has joined again; {}",
+    "messagesWithheld": "the room has lost its lock and these messages, and has a stranger, so they are not repeated; {ids}",
     "absence": "other people may be listening now, so nothing is sent until `resume_sending`; {reason}",
     "tracksMissing": "the subscribed tracks that do not fit within the node's limits have changed; {tracks}",
     "mediaBlocked": "signaling works, but no media connection has worked for 12 s; see `media.is_blocked`; {}",

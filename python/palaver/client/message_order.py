@@ -31,27 +31,27 @@ class SentMessages:
             del self._requests[next(iter(self._requests))]
 
     def withdraw(self) -> None:
-        """Exclude the messages so far from repetition, which could undo a moderator's deletion."""
+        """Exclude the messages so far from repetition, which could undo a moderator's deletion or reach a stranger."""
         self._requests = dict.fromkeys(self._requests)
 
     def follow_resume(self, last_id: str | None, chat: str | None) -> None:
         """Record the room's last message of this sender, and its chat mode."""
         self._unconfirmed_after, self._is_chat_closed = last_id, chat == "moderators"
 
-    def follow_chat(self, chat: str | None) -> Iterator[bytes]:
+    def follow_chat(self, chat: str | None) -> Iterator[dict[str, Any]]:
         """Record the room's chat mode. When the chat opens, yield the repetitions of the last resume once more."""
         was_closed, self._is_chat_closed = self._is_chat_closed, chat == "moderators"
         if was_closed and not self._is_chat_closed:
             last_id, self._unconfirmed_after = self._unconfirmed_after, None
             yield from self.repeat_after(last_id)
 
-    def repeat_after(self, id: str | None) -> Iterator[bytes]:
-        """Yield notifications that repeat the messages after `id`. Yield none for an unknown id, so that none is overtaken."""
+    def repeat_after(self, id: str | None) -> Iterator[dict[str, Any]]:
+        """Yield the params that repeat the messages after `id`. Yield none for an unknown id, so that none is overtaken."""
         if id in self._requests:
             for request, at in filter(None, [*self._requests.values()][[*self._requests].index(id) + 1 :]):
                 params = self._codec.decode(request)[0].params or {}
                 if not params.get("lossy"):
-                    yield self._codec.notification("sendMessage", params | {"repeats": {"at": at}})
+                    yield params | {"repeats": {"at": at}}
 
 
 class LateMessages:

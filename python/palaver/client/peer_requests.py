@@ -125,6 +125,8 @@ class PeerRequests:
             try:
                 await self._send(peer.id, ANSWER_TOPIC, {"id": id, **outcome}, None)
             except (RequestRefused, TypeError, ValueError, RecursionError) as error:
+                if not isinstance(error, RequestRefused):
+                    _log.error("the answer to %s cannot be sent: %s", request.get("method"), error)
                 is_large = isinstance(error, RequestRefused) and error.reason == "too_large"
                 refusal = _error("too_large", "the answer is too large") if is_large else INTERNAL_ERROR
                 await self._send(peer.id, ANSWER_TOPIC, {"id": id, **refusal}, None)

@@ -8,17 +8,18 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 import random
 import ssl
 import time
-from collections.abc import Callable, Coroutine, Iterable, Sequence
+from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal
 
 from palaver.client.absent_peers import AbsentPeers
-from palaver.client.codec import Codec, Encoding, Message, new_id
+from palaver.client.codec import Codec, Encoding, Message
 from palaver.client.credentials import Credentials, Token
 from palaver.client.errors import ClientError, ConnectionLost, RequestRefused, RequestTimeout, SessionLost
 from palaver.client.events import Event, EventStream
@@ -26,7 +27,13 @@ from palaver.client.lease_keeper import LeaseKeeper
 from palaver.client.message_order import LateMessages, SentMessages, missed_seqs
 from palaver.client.node_selector import NodeSelector
 from palaver.client.peer_requests import PeerRequests
-from palaver.client.pending_requests import SOCKET_BOUND_METHODS, PendingRequest, PendingRequests, TraceParent
+from palaver.client.pending_requests import (
+    FIRST_MESSAGE_BYTES,
+    SOCKET_BOUND_METHODS,
+    PendingRequest,
+    PendingRequests,
+    TraceParent,
+)
 from palaver.client.reconnector import UNAUTHENTICATED, Reconnector, join_retry_seconds
 from palaver.client.room import Room
 from palaver.client.websocket import SessionSocket
@@ -44,11 +51,11 @@ order, until one accepts the node's certificate."""
 
 MAX_REDIRECTS = 4
 """Maximum number of redirects that the first join follows. More indicate a loop."""
+ENVELOPE_BYTES = 128
+"""Upper bound for the size of a request's `id` and `traceparent`, in bytes."""
 MEDIA_SETUP_METHODS = frozenset({"sdpOffer", "createProducer", "createConsumer", "resumeConsumer"})
 MEDIA_SETUP_TIMEOUT_FACTOR = 4
 """Factor for the timeout of requests that set up media. Starting again after a failure adds work for a busy node."""
-OFFER_RETRY_SECONDS = 1.0
-"""Delay before an offer is repeated that the media node has not answered in time, in seconds."""
 PROBE_AFTER_SECONDS = 2.5
 """Idle time after which the client sends an extra heartbeat, in seconds. TCP alone does not detect a stalled node, whose kernel
 still acknowledges packets.
@@ -68,6 +75,8 @@ RECONNECT_TIMEOUT_FACTOR = 2
 READ_AFTER_STALL_SECONDS = 0.1
 """Time to read messages that arrived during a stall of the event loop, in seconds, before the node is considered silent."""
 SESSION_ENDS = frozenset({CloseCode.KICKED, CloseCode.BANNED, CloseCode.REPLACED, CloseCode.ROOM_CLOSED})
+OVERSIZED = frozenset({CloseCode.TOO_BIG, 4409})
+"""Close codes for an oversized message. Daphne allows only the second."""
 SILENT_REASON = "the node does not respond"
 LOSSY_LABEL = "lossy"
 MAX_LOSSY_MESSAGE_BYTES = 16 * 1024
@@ -136,7 +145,8 @@ class Session:
         self._previous: dict[str, Any] | None = None
         """Latest session, which a join names when it replaces that session."""
         self._sockets: set[SessionSocket] = set()
-        self._requests = PendingRequests(traceparent, self._codec)
+        self._requests = PendingRequests(self._codec, self._send, self._may_send, traceparent)
+        self._authenticated_socket: SessionSocket | None = None
         self._sent_messages = SentMessages(self._codec)
         self._late_messages = LateMessages()
         self.peer_requests = PeerRequests(self.call)
@@ -281,6 +291,7 @@ class Session:
         if self._previous is not None and "resume" not in params:
             params = params | {"previous": self._previous}
         try:
+            await self._authenticate_large_join(params)
             await self.call_now("join", params, self._on_joined, seconds=self._join_seconds + held_seconds)
         except RequestTimeout:
             self._join_seconds = min(2 * self._join_seconds, 4 * self._timeout)
@@ -297,6 +308,23 @@ class Session:
                 raise ConnectionLost(error.data.get("closeCode", CloseCode.BANNED), error.message) from None
             raise
 
+    async def _authenticate_large_join(self, params: dict[str, Any]) -> None:
+        """Authenticate the socket if the join may exceed the size that a node accepts before authentication."""
+        size = len(self._codec.notification("join", params)) + ENVELOPE_BYTES
+        if size > FIRST_MESSAGE_BYTES and self._socket is not self._authenticated_socket:
+            try:
+                await self.authenticate(params["token"])
+            except RequestRefused as error:
+                if error.reason != "wrong_state":  # a header of the handshake, or a refused join, has authenticated it
+                    raise
+
+    async def authenticate(self, token: str | None) -> dict[str, Any]:
+        connection = self._socket
+        result = await self.call_now("auth", {"token": token})
+        self._authenticated_socket = connection
+        self._requests.max_bytes = result.get("limits", {}).get("messageBytes", math.inf)
+        return result
+
     async def token(self) -> str:
         return await self._credentials.token()
 
@@ -306,33 +334,16 @@ class Session:
         return await self._call(method, params, seconds)
 
     async def _call(self, method: str, params: dict[str, Any], seconds: float | None) -> dict[str, Any]:
-        """Send a request now, or after the current reconnect.
-
-        If the node asks for a repetition (`retry: "same"` with `afterMs`), repeat the request after that delay, within
-        its timeout.
-        """
-        now = asyncio.get_running_loop().time
+        """Send a request in its turn, or after the current reconnect. Repeat it within its timeout if the node asks for that."""
+        if self.state in ("new", "closed"):
+            code, cause = int(CloseCode.NORMAL), "the client is not connected"
+            if isinstance(self._end_error, ConnectionLost):
+                code, cause = self._end_error.code, f"the session has ended: {self._end_error.reason}"
+            raise ConnectionLost(code, f"{method}: {cause}")
         factor = MEDIA_SETUP_TIMEOUT_FACTOR if method in MEDIA_SETUP_METHODS else 1
-        deadline = now() + (seconds or factor * self._timeout)
-        unique_id = new_id() if method.startswith("app.") else ""  # by which the node recognizes a repetition
-        while True:
-            if self.state in ("new", "closed"):
-                code, cause = int(CloseCode.NORMAL), "the client is not connected"
-                if isinstance(self._end_error, ConnectionLost):
-                    code, cause = self._end_error.code, f"the session has ended: {self._end_error.reason}"
-                raise ConnectionLost(code, f"{method}: {cause}")
-            request = self._requests.new(method, params, unique_id)
-            request.on_result = partial(self._apply_result, request)
-            if self.state != "reconnecting" or self._silent is not None:
-                self._send(request)
-            try:
-                return await self._requests.wait(request, deadline - now())
-            except RequestRefused as error:
-                is_late_offer = method == "sdpOffer" and error.reason == "timeout"
-                delay = OFFER_RETRY_SECONDS if error.wait is None and is_late_offer else error.wait
-                if delay is None or delay > deadline - now():
-                    raise
-                await self._sleep(delay)
+        request = self._requests.new(method, params, seconds or factor * self._timeout, is_patient=not seconds)
+        request.on_result = partial(self._apply_result, request)
+        return await self._requests.run(request)
 
     def _apply_result(self, request: PendingRequest, result: dict[str, Any]) -> None:
         """Apply the parts of a result that no event reports: own producers, and new credentials."""
@@ -357,11 +368,10 @@ class Session:
         """
         if self._socket is None and self._silent is None:
             raise ConnectionLost(1006)
-        request = self._requests.new(method, params)
+        request = self._requests.new(method, params, seconds or self._timeout, is_direct=True)
         if on_result is not None:
             request.on_result = on_result
-        self._send(request)
-        return await self._requests.wait(request, seconds or self._timeout)
+        return await self._requests.run(request)
 
     def end(self, error: ClientError | None) -> None:
         """End the session permanently and fail its pending requests. `error` is the cause, or None if the client has left."""
@@ -414,7 +424,10 @@ class Session:
         missed = reply.get("missed")
         is_rejoin = self.room is not None
         resumed = is_rejoin and bool(reply.get("resumed"))
-        waiting = list(self._requests)
+        self._authenticated_socket = self._socket
+        self._requests.max_bytes = reply.get("limits", {}).get("messageBytes", math.inf)
+        self._requests.node_has_queues = reply["session"].get("hasQueues", False)
+        withheld = self._withhold_messages(reply) if resumed and not isinstance(missed, list) else []
         self._lease_keeper.set_peer(reply["you"]["peer"])
         if self.room is None:
             self.room = Room(reply, self._lease_keeper.leases)
@@ -440,23 +453,40 @@ class Session:
             ]
         self.state = "joined"
         self.last_seq = reply["seq"]
+        last_id = reply["you"].get("lastMessage")
+        if resumed:  # before the events, because their listeners may send newer requests
+            identity = self.room.you.identity
+            if any(event.name == "messagesDeleted" and event["identity"] == identity for event in changes):
+                self._sent_messages.withdraw()
+            self._requests.resume(self._sent_messages.repeat_after(last_id), self._timeout)
         self._sent_messages.follow_resume(None, None)  # a missed event must not cause the previous repetitions
         for event in changes:
             self._emit(event, is_applied=not isinstance(missed, list))
+        if withheld:
+            self._emit(Event("messagesWithheld", {"ids": withheld}))
         if is_rejoin:
             self._emit(Event("resumed" if resumed else "rejoined", {}))
-        if resumed and self._socket is not None:
-            last_id = reply["you"].get("lastMessage")
+        if resumed:
             self._sent_messages.follow_resume(last_id, self.room.chat)
-            self._repeat_messages(self._sent_messages.repeat_after(last_id))
-            for request in waiting:
-                self._send(request)
         self._start_task("heartbeats", self._send_heartbeats(reply["session"]["pingMs"] / 1000))
 
-    def _repeat_messages(self, repetitions: Iterable[bytes]) -> None:
-        for repetition in repetitions:
-            if self._socket is not None:
-                self._socket.socket.send(repetition, self._codec.binary)
+    def _withhold_messages(self, reply: dict[str, Any]) -> list[str]:
+        """Give up the messages that were meant for a locked room, if the snapshot has no lock, and a stranger.
+
+        Return the ids of those that a node has acknowledged. The calls of the others fail.
+        """
+        if self.room is None or not self.room.locked or reply["room"]["locked"]:
+            return []
+        known = {peer.identity for peer in self.room.peers.values()}
+        if all(peer["identity"] in known for peer in reply["peers"]):
+            return []
+        ids = [params["id"] for params in self._sent_messages.repeat_after(reply["you"].get("lastMessage"))]
+        self._sent_messages.withdraw()
+        refusal = RequestRefused(
+            "sendMessage", -32008, "the room has lost its lock, and has a stranger", {"reason": "conflict"}
+        )
+        self._requests.fail(refusal, only=frozenset({"sendMessage"}))
+        return ids
 
     def _stop_task(self, name: str) -> None:
         task = self._tasks.pop(name, None)
@@ -481,7 +511,9 @@ class Session:
                 await asyncio.sleep(due - now())
                 continue
             sent_at = now()
-            upload_seconds = sum(len(request.message) for request in self._requests) / SLOW_LINE_BYTES_PER_SECOND
+            upload_seconds = (
+                sum(len(request.message) for request in self._requests if request.is_sent) / SLOW_LINE_BYTES_PER_SECOND
+            )
             seconds = min(max(4 * (self.rtt_seconds or 0.0), upload_seconds), MAX_HEARTBEAT_TIMEOUT_SECONDS)
             seconds = max(MIN_HEARTBEAT_TIMEOUT_SECONDS, seconds)
             if self._has_missed_heartbeat:  # yet another socket would only start the upload again
@@ -518,16 +550,19 @@ class Session:
 
     # --- messages ---
 
-    def _send(self, request: PendingRequest) -> None:
-        """Send a request on the socket that has the session, a `join` on the new one, and `leave` on both."""
-        self._doubts_close_codes &= request.method not in ("leave", "disconnect")
-        if request.method == "leave":
+    def _may_send(self) -> bool:
+        return self.state in ("open", "joined") or self._silent is not None
+
+    def _send(self, method: str, message: bytes) -> None:
+        """Send a request on the socket that has the session, an `auth` or `join` on the new one, and `leave` on both."""
+        self._doubts_close_codes &= method not in ("leave", "disconnect")
+        if method == "leave":
             self._lease_keeper.set_peer("", "left")
             self._suspected_end = ConnectionLost(CloseCode.NORMAL, "you left")
-        if self._silent is not None and request.method != "join":
-            self._silent.connection.socket.send(request.message, self._codec.binary)
-        if self._socket is not None and (self._silent is None or request.method in ("join", "leave")):
-            self._socket.socket.send(request.message, self._codec.binary)
+        if self._silent is not None and method not in ("auth", "join"):
+            self._silent.connection.socket.send(message, self._codec.binary)
+        if self._socket is not None and (self._silent is None or method in ("auth", "join", "leave")):
+            self._socket.socket.send(message, self._codec.binary)
 
     @property
     def _is_joining(self) -> bool:
@@ -553,7 +588,9 @@ class Session:
                     self._on_reset(connection, ConnectionLost(CloseCode.STATE_GAP, (message.params or {})["reason"]))
                 elif message.method == CLOSING_METHOD and (params := message.params):
                     connection.socket.close()
-                    self._on_connection_lost(connection, ConnectionLost(params["code"], params["reason"]))
+                    closing = ConnectionLost(params["code"], params["reason"])
+                    closing.is_remote = True
+                    self._on_connection_lost(connection, closing)
                 elif message.method != KEEPALIVE_METHOD:
                     self._handle_message(message)
                 elif message.params and "nodes" in message.params:
@@ -589,7 +626,7 @@ class Session:
         elif event.name == "messagesDeleted" and self.room and event["identity"] == self.room.you.identity:
             self._sent_messages.withdraw()
         elif event.name == "roomUpdated":
-            self._repeat_messages(self._sent_messages.follow_chat(event.get("chat")))
+            self._requests.repeat_messages(self._sent_messages.follow_chat(event.get("chat")), self._timeout)
         for listener in list(self.listeners.get(event.name, {}).values()):
             try:
                 listener(event)
@@ -656,6 +693,8 @@ class Session:
 
     def _on_connection_lost(self, connection: SessionSocket, error: ConnectionLost, *, is_move: bool = False) -> None:
         silent = self._silent
+        if error.is_remote and self.room is not None and connection is self._session_socket:
+            self._survive_bad_request(error)
         if connection is self._socket:
             self._socket = None
             if self.state == "open":
@@ -663,7 +702,7 @@ class Session:
                 self._requests.fail(error)
                 return
             if self.state != "joined" or silent is not None:  # the current attempt handles the error
-                self._requests.fail(error, only=SOCKET_BOUND_METHODS if silent is None else frozenset({"join"}))
+                self._requests.fail(error, only=SOCKET_BOUND_METHODS if silent is None else frozenset({"auth", "join"}))
                 return
         self._take_silent()
         self._stop_task("heartbeats")
@@ -674,8 +713,19 @@ class Session:
         elif silent is None:
             self._start_reconnecting(error)
         else:
-            self._requests.fail(error, only=SOCKET_BOUND_METHODS - {"join"})
+            self._requests.fail(error, only=SOCKET_BOUND_METHODS - {"auth", "join"})
             self._announce_silence(silent)
+
+    def _survive_bad_request(self, error: ConnectionLost) -> None:
+        """Resume after a close that requests have caused, without sending those requests again."""
+        if self.state != "joined" and self._silent is None:
+            return
+        if error.code in OVERSIZED:
+            self._requests.fail_largest(error.reason)
+            error.reconnect = True
+        elif error.code == CloseCode.TOO_MANY_ERRORS:  # each of the requests has got its error
+            self._sent_messages.withdraw()
+            error.reconnect = True
 
     def _on_reset(self, connection: SessionSocket, error: ConnectionLost) -> None:
         """Resume on a socket whose session the node has detached. The node ignores all requests before the next `join`."""

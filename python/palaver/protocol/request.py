@@ -16,6 +16,8 @@ MAX_ID_LENGTH: Final = 64
 Id = Annotated[int, Meta(ge=0, le=2**63 - 1)] | Annotated[str, Meta(max_length=MAX_ID_LENGTH)]
 """JSON-RPC request id. msgspec only checks bounds of up to 63 bits, so larger ids are decoded as BigIntIdEnvelope."""
 TraceParent = Annotated[str, Meta(max_length=64)]
+Queue = Annotated[int, Meta(ge=0, le=7)]
+"""Number of a client's queue, whose requests must not overtake one that the client has to repeat."""
 
 
 class Request(Struct, frozen=True, kw_only=True):
@@ -26,6 +28,8 @@ class Request(Struct, frozen=True, kw_only=True):
     jsonrpc: Literal["2.0"]
     id: Id | UnsetType = UNSET
     traceparent: TraceParent | UnsetType = UNSET
+    queue: Queue | None = None
+    restart: bool = False
     params: Any
 
 
@@ -58,6 +62,8 @@ class Envelope(Struct, frozen=True):
     id: Id | UnsetType = UNSET
     params: Raw = Raw(b"")
     traceparent: TraceParent | UnsetType = UNSET
+    queue: Queue | None = None
+    restart: bool = False
 
 
 def is_id(id: int | str | UnsetType) -> bool:

@@ -416,6 +416,23 @@ def _rate_limited(wait_seconds: float, message: str | None = None) -> ProtocolEr
     return ProtocolError("rate_limited", message, after_ms=math.ceil(wait_seconds * 1000 - 1e-6))
 
 
+def stop_queue(caller: ClientConnectionState, queue: int, error: ProtocolError) -> None:
+    """Stop the queue of a refused request if the client will repeat that request, which later ones must not overtake."""
+    advice = error.body()["data"]
+    if advice["retry"] == "same" and advice["afterMs"] is not None:
+        caller.stopped_queues |= 1 << queue
+        caller.connection.fast_path = None  # the fast path ignores queues
+
+
+def enter_queue(caller: ClientConnectionState, queue: int, *, restarts: bool) -> ProtocolError | None:
+    """Return the refusal of a request whose queue is stopped. A request that `restarts` its queue passes."""
+    if restarts:
+        caller.stopped_queues &= ~(1 << queue)
+    elif caller.stopped_queues >> queue & 1:
+        return _rate_limited(0, "an earlier request of this queue must be repeated first")
+    return None
+
+
 def require_grant(claims: Claims | None, need: RequiredGrant) -> None:
     """Raise ProtocolError forbidden if the claims lack a grant."""
     if claims is None or not getattr(claims.grants, _GRANT_FIELDS[need]):

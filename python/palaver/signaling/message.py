@@ -131,6 +131,8 @@ MAX_BACKLOG_BYTES: Final = 4 << 20
 pause, such as one at another node, can reach the limit. The client's queued replies have the same limit."""
 MESSAGE_OVERHEAD_BYTES: Final = 64
 """Memory that a waiting message needs besides its content, in bytes."""
+MIN_UNIQUE_ID: Final = 16
+"""Length from which a request's string id counts as unique, in characters. Clients may reuse shorter ids for new calls."""
 MAX_HEARTBEAT_BYTES: Final = 256
 """Size of the longest message that is examined for being a heartbeat while other messages wait, in bytes."""
 
@@ -206,6 +208,8 @@ class ClientConnectionState:
     """Times of recent error replies, without those about rate limits."""
     refusals: int = 0
     """Number of consecutive requests over a rate limit."""
+    stopped_queues: int = 0
+    """Bit mask of the client's queues in which a request has to be repeated before any other may pass."""
     checked_urls: tuple[str, ...] | None = None
     """Result of `ClientForwarder.failover_urls` for which `nodes` is known to be current."""
     nodes: frozenset[str] = NO_NODES
@@ -263,6 +267,8 @@ class Message(Struct, eq=False, gc=False):
     is_admitted: bool = False
     """Whether the request is a join that has waited for admission, and must not be counted or wait there again."""
     has_awaited_keys: bool = False
+    queue: int | None = None
+    """Queue of the client to which the request belongs, if any."""
     error_reason: str = ""
     """Reason of the error with which the request was answered, if any."""
     is_decision: bool = False
@@ -275,6 +281,16 @@ class Message(Struct, eq=False, gc=False):
     @property
     def session(self) -> SignalingSession:
         return self.caller.session
+
+    @property
+    def unique_id(self) -> str | None:
+        """Id of the request, if a repetition can be recognized by that id."""
+        return self.id if isinstance(self.id, str) and len(self.id) >= MIN_UNIQUE_ID else None
+
+    @property
+    def queued_id(self) -> str | None:
+        """Unique id of a request in a queue. Repeating its change would undo those of later requests."""
+        return None if self.queue is None else self.unique_id
 
     def begin_span(self, tracer: Tracer, traceparent: str | UnsetType | None, methods: Container[str]) -> None:
         """Start a trace span. Methods outside `methods` share the name "unknown", so that clients cannot create span names."""
@@ -342,14 +358,15 @@ class QueuedReply:
 def apply_idempotently(
     message: Message, params: LockRoom | UnlockRoom | UpdateRoom, change: Callable[[], RoomVersionResult]
 ) -> RoomVersionResult:
-    """Apply a conditional change (`ifVersion`) to the room, or return the cached result if the request is a retry.
+    """Apply a change to the room, or return the cached result if a conditional (`ifVersion`) or queued request is a retry.
 
-    Without the cache, a retry would fail with a version conflict. Raise what `change` raises.
+    Without the cache, a retry would fail with a version conflict, or undo later changes. Raise what `change` raises.
     """
-    if params.if_version is None:
+    key = message.queued_id if params.if_version is None else request_key(params)
+    if key is None:
         return change()
     room, actor = message.room_and_participant
-    key, cached = request_key(params), actor.reply_cache.replies(RoomVersionResult)
+    cached = actor.reply_cache.replies(RoomVersionResult)
     if key in cached:
         if cached[key].version != room.version:  # The client applies the reply, which a later change may have outdated.
             current_state = room.settings_event if isinstance(params, UpdateRoom) else room.lock_event

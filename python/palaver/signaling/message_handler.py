@@ -31,7 +31,15 @@ from palaver.rooms.session import SignalingSession
 from palaver.rooms.session_manager import SessionManager
 from palaver.rooms.turns import NO_ROOM, Steps
 from palaver.settings import LiveSettings
-from palaver.signaling.admission import LARGE_BYTES, RELAYED, AdmissionController, ClientErrorLimiter, RefusedJoins
+from palaver.signaling.admission import (
+    LARGE_BYTES,
+    RELAYED,
+    AdmissionController,
+    ClientErrorLimiter,
+    RefusedJoins,
+    enter_queue,
+    stop_queue,
+)
 from palaver.signaling.handlers.auth import AuthHandler
 from palaver.signaling.join_queue import wait_behind_join
 from palaver.signaling.media import BUSY_RETRY_MS
@@ -643,6 +651,11 @@ class SignalingMessageHandler:
             message.begin_span(self.tracer, request.traceparent, self._methods)
         if batch is not None:
             batch.joins += message.method == "join"
+        if (queue := request.queue) is not None:
+            message.queue = queue
+            if caller.stopped_queues and (refusal := enter_queue(caller, queue, restarts=request.restart)):
+                self._fail(message, refusal, batch)
+                return None
         if request.traceparent is UNSET:
             return self._dispatch(message, batch)
         with trace_context(request.traceparent):
@@ -770,6 +783,8 @@ class SignalingMessageHandler:
         if message.span is not None:
             message.span.end(message.session.session_id, message.session.room_id, error.code, error.reason)
         message.error_reason = error.reason
+        if message.queue is not None:
+            stop_queue(message.caller, message.queue, error)
         self._error_limiter.count(message.caller, error, message.now, is_app=message.method.startswith("app."))
         self.refused_joins.record_failure(message, error)
         reply = None if message.id is UNSET else message.codec.failure(message.id, error)

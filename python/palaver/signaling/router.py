@@ -257,10 +257,10 @@ class FastPathFactory:
         self._shared.set_behind(is_behind)
 
     def enable(self, caller: ClientConnectionState) -> None:
-        """Give a connection its fast path, if the connection is open, its client is in a room, and no reply is queued."""
+        """Give a connection its fast path, if the connection is open, its client is in a room, and nothing waits."""
         connection, session = caller.connection, caller.session
         room, participant = session.room, session.participant
-        if connection.fast_path is not None or not connection.is_open or caller.replies:
+        if connection.fast_path is not None or not connection.is_open or caller.replies or caller.stopped_queues:
             return
         if room is None or participant is None:
             return  # the client has left meanwhile

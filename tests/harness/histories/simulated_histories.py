@@ -419,8 +419,8 @@ class SimulatedSession:
         if reply["resumed"]:
             self._see("resumed", {"at": machine, "snapshot": missed == "snapshot"})
             self._sent_messages.follow_resume(reply["you"]["lastMessage"], reply["room"].get("chat"))
-            for message in self._sent_messages.repeat_after(reply["you"]["lastMessage"]):
-                socket.submit(message)
+            for repetition in self._sent_messages.repeat_after(reply["you"]["lastMessage"]):
+                socket.submit(Codec("json").notification("sendMessage", repetition))
             for message, _ in self._pending.values():
                 socket.submit(message)
         elif not is_first:
@@ -482,8 +482,8 @@ class SimulatedSession:
             if self._late_messages.record(params, id is None):
                 params["late"] = True
         elif name == "roomUpdated":
-            for message in self._sent_messages.follow_chat(params.get("chat")):
-                self._socket.submit(message)
+            for repetition in self._sent_messages.follow_chat(params.get("chat")):
+                self._socket.submit(Codec("json").notification("sendMessage", repetition))
         elif name == "leaseEnded" and self._held is not None:
             grant = self._held[0]
             if (params["name"], params["number"]) == (grant.lease, grant.number):

@@ -9,7 +9,7 @@ import pytest
 
 from harness.processes.node import RunningNode, running_node
 from harness.suite.waiting import wait_until
-from palaver.client import Client, ConnectionLost, Event, RequestRefused, connect
+from palaver.client import Client, ConnectionLost, Event, connect
 
 NO_MEDIA = {"embedded": False}
 
@@ -46,16 +46,24 @@ async def test_clients_of_a_draining_node_move_to_the_announced_node() -> None:
 
 async def test_python_client_request_after_the_session_has_ended_raises_with_the_close_reason() -> None:
     async with (
-        running_node(media=NO_MEDIA, limits={"errors_per_window": 1}) as node,
+        running_node(media=NO_MEDIA) as node,
         connect(node.url, node.token("alice")) as alice,
+        connect(node.url, node.token("alice")) as other_device,
     ):
         await alice.join("garden")
-        with pytest.raises(RequestRefused):
-            await alice.call("dance")
+        await other_device.join("garden")
         await wait_until(lambda: alice.state == "closed", "the node closes the connection")
-        with pytest.raises(ConnectionLost, match="too many errors") as lost:
+        with pytest.raises(ConnectionLost, match="the session has ended") as lost:
             await alice.call("heartbeat")
-        assert lost.value.code == 4505
+        assert lost.value.code == 4504
+
+
+async def test_python_client_joins_and_resumes_with_more_attributes_than_fit_into_a_first_message() -> None:
+    async with running_node(media=NO_MEDIA) as node, connect(node.url, node.token("alice")) as alice:
+        peer = (await alice.join("garden", attributes={"notes": "x" * 5000})).you.id
+        node.node.plane.sessions.rooms["garden"].participants[peer].session.sink.close(4002, "")
+        await alice.say("hello")
+        assert (alice.room.you.id, len(alice.room.you.attributes["notes"])) == (peer, 5000)
 
 
 async def test_join_cancelled_by_the_python_client_leaves_no_participant_in_the_room(

@@ -118,7 +118,8 @@ async def test_a_handler_gets_its_caller_and_text_in_nfc_with_line_breaks():
         assert await client.call("app.note", text="Zoe\u0308\n\tsigned") == {}
         await client.call("app.note", {"text": None, "seconds": 7})
         assert (await refusal(client, "app.note", {"text": "x" * 21})).data["path"] == "$.text"
-        assert (await refusal(client, "app.note", {"text": b"bytes"})).data["path"] == "$.text"
+        with pytest.raises(TypeError, match=r"params\.text is of type bytes"):
+            await client.call("app.note", text=b"bytes")
         assert (await refusal(client, "app.note", {"text": "x" * MAX_PARAMS_BYTES})).reason == "too_large"
         peer = client.room.you.id
     caller = Caller(room="visit", identity="ada", peer=peer, role="participant", name="Ada", attributes={})

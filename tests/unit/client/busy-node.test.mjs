@@ -386,6 +386,7 @@ test("a message that a closed chat lacks after a resume is repeated once more wh
     return sockets[1].requests.filter(({ params }) => params.repeats).length;
   });
   assert.deepEqual(counts, [1, 2, 2]);
+  await pass(50); // a late reply would clear a timer of the next test
 });
 
 test("a call of the application keeps its unique id when it is repeated", async (t) => {
@@ -396,4 +397,28 @@ test("a call of the application keeps its unique id when it is repeated", async 
   for (const payment of [1, 2]) assert.deepEqual((await Promise.all([client.call("app.pay"), pass(1000)]))[0], { payment });
   const [first, repeated, next] = sockets[0].requests.filter(({ method }) => method === "app.pay").map(({ id }) => id);
   assert.ok(first.length >= 16 && first === repeated && first !== next);
+});
+
+test("a join above 4 KiB follows an `auth`, also in a resume", async (t) => {
+  const { client, sockets, pass, join } = setUp(t);
+  await join({ attributes: { notes: "x".repeat(5000) } });
+  sockets[0].close(1006);
+  await pass(1000);
+  assert.deepEqual([client.state, sockets.map(({ methods }) => methods)], ["joined", [["auth", "join"], ["auth", "join"]]]);
+});
+
+test("messages of a locked room are not repeated in an unlocked one with a stranger", async (t) => {
+  const { client, sockets, answers, joined, pass, join } = setUp(t);
+  const { you, room } = joined({}).result;
+  answers.join = (params) => joined(params, { room: { ...room, locked: true } });
+  answers.sendMessage = ({ id, data }) => (data === "acknowledged" ? { result: { id, at: 7 } } : null);
+  await join();
+  const [id, withheld] = [await client.say("acknowledged"), []];
+  client.on("messagesWithheld", ({ ids }) => withheld.push(...ids));
+  const unanswered = assert.rejects(client.say("unanswered"), { reason: "conflict" });
+  answers.join = (params) => joined(params, { missed: "snapshot", you: { ...you, lastMessage: "" }, peers: [{ peer: "p", identity: "eve" }] });
+  sockets[0].close(1006);
+  await pass(1000);
+  assert.deepEqual([withheld, sockets[1].methods], [[id], ["join"]]);
+  await unanswered;
 });

@@ -14,7 +14,7 @@ for (const { name, sent, lossy, deleted, last, repeated } of senders)
       messages.add(JSON.stringify({ params: { id: `m${at}`, lossy: at === lossy } }), { id: `m${at}`, at });
       if (at === deleted) messages.withdraw();
     }
-    assert.deepEqual([...messages.repeatAfter(last)].map((text) => JSON.parse(text).params.repeats.at), numbers.slice(sent - repeated));
+    assert.deepEqual([...messages.repeatAfter(last)].map((params) => params.repeats.at), numbers.slice(sent - repeated));
   });
 
 for (const { name, messages } of receivers)

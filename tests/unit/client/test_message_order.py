@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from palaver.client import Client
+from palaver.client import Client, RequestRefused
 from palaver.client.codec import Codec, Encoding
 from palaver.client.message_order import MAX_REPEATED, LateMessages, SentMessages
 from palaver.rooms.participant import MAX_REPLIES
@@ -27,7 +27,7 @@ def test_sender_repeats_the_messages_that_the_room_lacks(case: dict[str, Any], e
         sent.add(codec.request(number, "sendMessage", params), {"id": params["id"], "at": number})
         if number == case.get("deleted"):
             sent.withdraw()
-    repeated = [codec.decode(request)[0].params["repeats"]["at"] for request in sent.repeat_after(case["last"])]
+    repeated = [params["repeats"]["at"] for params in sent.repeat_after(case["last"])]
     assert repeated == [*range(1, case["sent"] + 1)][case["sent"] - case["repeated"] :]
 
 
@@ -58,3 +58,21 @@ async def test_message_that_a_closed_chat_lacks_is_repeated_once_more_when_the_c
             await client.call("echo")  # the node has the client's reaction
             counts.append(socket.methods().count("sendMessage"))
     assert counts == [1, 2, 2]
+
+
+async def test_messages_of_a_locked_room_are_not_repeated_in_an_unlocked_one_with_a_stranger(
+    node: ScriptedNode,
+) -> None:
+    node.answers["sendMessage"] = lambda params: {"id": params["id"], "at": 7} if params["data"] == "answered" else None
+    node.answers["join"] = lambda params: node.join(room=node.join()["room"] | {"locked": True})
+    async with node.client() as client:
+        await client.join("r")
+        id, withheld = await client.say("answered"), []
+        client.on("messagesWithheld", lambda event: withheld.extend(event["ids"]))
+        you, peers = node.join()["you"] | {"lastMessage": ""}, [{"peer": "p", "identity": "eve", "role": "participant"}]
+        node.answers["join"] = lambda params: node.join(resumed=True, missed="snapshot", you=you, peers=peers)
+        node.sockets[0].cut()
+        with pytest.raises(RequestRefused, match="lost its lock"):
+            await client.say("unanswered")
+        await client.call("echo")
+        assert (withheld, node.sockets[1].methods()) == ([id], ["join", "echo"])

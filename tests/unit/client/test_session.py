@@ -298,7 +298,7 @@ async def test_client_numbers_its_attempts_and_keeps_its_token(node: ScriptedNod
         assert [s.params("join")["token"] for s in node.sockets] == ["the.first.token"] * 4
 
 
-@pytest.mark.parametrize(("code", "reason"), [(4502, "kicked by mod"), (4504, ""), (1000, ""), (1009, "")])
+@pytest.mark.parametrize(("code", "reason"), [(4502, "kicked by mod"), (4504, ""), (1000, ""), (1007, "")])
 async def test_client_ends_the_session_on_a_close_code_that_forbids_reconnecting(
     node: ScriptedNode, code: int, reason: str
 ) -> None:

@@ -64,6 +64,7 @@ def test_refusals_name_the_limits_of_the_join_result_and_keep_the_texts_that_rel
     stage = Stage(node_settings(limits=limits))
     alice, bob = stage.enter("alice"), stage.connect(binary=binary)
     announced = bob.call("join", room="room", token=stage.token("bob"))["limits"]
+    assert announced.pop("messageBytes") == stage.settings.gateway.max_message_bytes  # clients check it themselves
     for id in "one", "two":
         alice.call("createProducer", id=id, transport="up", kind="audio", source="microphone")
     bob.call("createConsumer", producer="one", transport="down")

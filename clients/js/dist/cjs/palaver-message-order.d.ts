@@ -1,17 +1,17 @@
 /** Order of one sender's messages across network faults: the sender repeats lost ones, and the receiver marks late ones. */
-import type { Events, SendMessageResult } from "./protocol.js";
+import type { Events, SendMessage, SendMessageResult } from "./protocol.js";
 /** Last acknowledged messages of one session. An owner that was cut off may have acknowledged them alone. */
 export declare class SentMessages {
     #private;
     add(text: string, { id, at }: SendMessageResult): void;
-    /** Exclude the messages so far from repetition, which could undo a moderator's deletion. */
+    /** Exclude the messages so far from repetition, which could undo a moderator's deletion or reach a stranger. */
     withdraw(): void;
     /** Record the room's last message of this sender, and its chat mode. */
     followResume(lastId?: string | null, chat?: string | null): void;
     /** Record the room's chat mode. When the chat opens, yield the repetitions of the last resume once more. */
-    followChat(chat?: string): Generator<string, void>;
-    /** Yield notifications that repeat the messages after `lastId`. Yield none for an unknown id, so that none is overtaken. */
-    repeatAfter(lastId: string | null | undefined): Generator<string, void>;
+    followChat(chat?: string): Generator<SendMessage, void>;
+    /** Yield the params that repeat the messages after `lastId`. Yield none for an unknown id, so that none is overtaken. */
+    repeatAfter(lastId: string | null | undefined): Generator<SendMessage, void>;
 }
 /** Detector of messages that arrive after a newer one of their sender. */
 export declare class LateMessages {

@@ -34,7 +34,7 @@ class SentMessages {
             if (isMissing && request) {
                 const params = { ...JSON.parse(request.text).params, repeats: { at: request.at } };
                 if (!params.lossy)
-                    yield JSON.stringify({ jsonrpc: "2.0", method: "sendMessage", params });
+                    yield params;
             }
             isMissing ||= id === lastId;
         }

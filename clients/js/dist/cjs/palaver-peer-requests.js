@@ -69,7 +69,8 @@ class PeerRequests {
             await reply({ result: (await handler(params, from)) ?? null });
         }
         catch (error) {
-            await reply({ error: errorReply(method, error) }).catch(() => { });
+            const refuse = (cause) => reply({ error: errorReply(method, cause) });
+            await refuse(error).catch((cause) => (cause instanceof TypeError || cause.reason === "too_large") && refuse(cause)).catch(() => { });
         }
         finally {
             this.#running--;

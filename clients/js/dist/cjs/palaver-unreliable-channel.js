@@ -3,7 +3,7 @@ Object.defineProperty(exports, "__esModule", { value: true });
 exports.UnreliableChannel = void 0;
 const palaver_text_js_1 = require("./palaver-text.js");
 const LABEL = "lossy";
-const MAX_LENGTH = 16 * 1024;
+const MAX_BYTES = 16 * 1024;
 const MAX_BUFFERED = 64 * 1024;
 class UnreliableChannel {
     onEvent;
@@ -30,8 +30,8 @@ class UnreliableChannel {
         const channel = this.#channel;
         if (channel?.readyState !== "open")
             return false;
-        const text = (0, palaver_text_js_1.toJson)({ jsonrpc: "2.0", method: "sendMessage", params });
-        if (text.length > MAX_LENGTH)
+        const text = (0, palaver_text_js_1.encodeRequest)("sendMessage", params);
+        if ((0, palaver_text_js_1.byteLength)(text) > MAX_BYTES)
             return false;
         if (channel.bufferedAmount <= MAX_BUFFERED)
             channel.send(text);

@@ -37,13 +37,17 @@ export interface StateChange extends Partial<Omit<ReconnectAttempt, "error">> {
         reason?: string;
     };
 }
-/** Event parameters by event name: the events of the protocol, and three that the client itself emits. */
+/** Event parameters by event name: the events of the protocol, and those that the client itself emits. */
 export interface ClientEvents extends Events {
     /** `late` is set if a newer message of the same sender has arrived before, which takes a network fault. */
     message: Events["message"] & {
         late?: true;
     };
     state: StateChange;
+    /** A resume has found the room without its lock, with a stranger, and without these acknowledged messages. They are not repeated. */
+    messagesWithheld: {
+        ids: string[];
+    };
     /** The node has sent the full room state. `fresh` means a new session, in which your earlier producers and consumers no longer exist. */
     snapshot: {
         fresh: boolean;
@@ -103,7 +107,8 @@ export declare class Palaver extends Emitter<ClientEvents> {
     /**
      * Send a protocol request and return the result. The request is queued while the client connects, and is sent again after a resume, which
      * is safe because all built-in methods are idempotent if the caller chooses the `id` of created objects. A method of the application
-     * (`app.…`) may then run twice. If the node asks for a retry after a delay, the client retries within `timeoutMs`.
+     * (`app.…`) may then run twice. If the node asks for a retry after a delay, the client retries within `timeoutMs`. Messages,
+     * attributes, moderation and `app.` methods take effect in the order of their calls. Reject with a TypeError for a value that is not JSON.
      */
     call<Verb extends KeyOrString<Verbs>>(method: Verb, ...args: CallArguments<Verb>): Promise<Result<Verb>>;
     /**

@@ -20,15 +20,17 @@ const palaver_reconnector_js_1 = require("./palaver-reconnector.js");
 const palaver_requests_js_1 = require("./palaver-requests.js");
 const palaver_room_js_1 = require("./palaver-room.js");
 const palaver_route_js_1 = require("./palaver-route.js");
+const palaver_text_js_1 = require("./palaver-text.js");
 const palaver_unreliable_channel_js_1 = require("./palaver-unreliable-channel.js");
 const OPEN = 1;
 const REQUEST_MS = 15_000;
 const MEDIA_SETUP = ["sdpOffer", "createProducer", "createConsumer", "resumeConsumer"];
 const MEDIA_SETUP_MS = 60_000;
-const OFFER_RETRY_MS = 1000;
+const SMALL_JOIN_BYTES = 4096 - 128;
 const KEEP_WAITING_MS = 60_000;
 const PEER_REQUEST_MS = 10_000;
 const UNAUTHENTICATED = [4501, 4505];
+const OVERSIZED = [1009, 4409];
 const SESSION_ENDS = [4502, 4503, 4504, 4506];
 const MAX_REDIRECTS = 4;
 const SILENCE_MS = 5000;
@@ -47,10 +49,11 @@ class Palaver extends palaver_emitter_js_1.Emitter {
     #reconnector = null;
     #needsOtherNode = false;
     #joinMs = REQUEST_MS;
-    #requests = new palaver_requests_js_1.PendingRequests();
+    #requests = new palaver_requests_js_1.PendingRequests(this.#send.bind(this), () => ["joined", "open"].includes(this.state) || this.#silent !== null);
+    #authenticatedSocket = null;
     #room = new palaver_room_js_1.Room();
     #peerRequests = new palaver_peer_requests_js_1.PeerRequests((params, options) => this.call("sendMessage", params, options));
-    #leaseKeeper = new palaver_lease_keeper_js_1.LeaseKeeper(this.#room.leases, this.#request.bind(this), this.#onEvent.bind(this));
+    #leaseKeeper = new palaver_lease_keeper_js_1.LeaseKeeper(this.#room.leases, (method, params, expiresAt) => this.#request(method, params, expiresAt && Math.round(expiresAt - performance.now())), this.#onEvent.bind(this));
     #absentPeers = new palaver_absent_peers_js_1.AbsentPeers(this.#room, {
         isJoined: () => this.state === "joined",
         keepPeers: (params, timeoutMs) => this.call("keepPeers", params, { timeoutMs }),
@@ -112,9 +115,9 @@ class Palaver extends palaver_emitter_js_1.Emitter {
     authenticate(token = "", room) {
         return this.#start("authenticate", token, async () => {
             const result = await this.#authenticate(room);
+            this.state = "open";
+            this.#requests.resume();
             this.#setState("open");
-            for (const message of this.#requests.messages)
-                this.#send(message);
             return result;
         });
     }
@@ -123,41 +126,31 @@ class Palaver extends palaver_emitter_js_1.Emitter {
     }
     getToken = () => this.#credentials.token();
     async call(method, params = {}, { timeoutMs } = {}) {
-        const expiresAt = performance.now() + (timeoutMs ?? (MEDIA_SETUP.includes(method) ? MEDIA_SETUP_MS : REQUEST_MS));
         if (method !== "claim" && method !== "release")
-            return this.#request(method, params, expiresAt);
-        return this.#leaseKeeper.call(method, params, expiresAt).finally(() => this.emit("changed", {}));
+            return this.#request(method, params, timeoutMs);
+        return this.#leaseKeeper.call(method, params, performance.now() + (timeoutMs ?? REQUEST_MS)).finally(() => this.emit("changed", {}));
     }
-    async #request(method, params, expiresAt = performance.now() + REQUEST_MS) {
-        const uniqueId = method.startsWith("app.") ? (0, palaver_requests_js_1.newId)() : "";
-        for (;;) {
-            if (this.state === "closed" || this.state === "idle") {
-                const cause = this.#closeError ? `the session has ended: ${this.#closeError.message}` : "not in a room";
-                throw new palaver_errors_js_1.PalaverError(`${method}: ${cause}`, "wrong_state");
-            }
-            try {
-                const maySend = ["joined", "open"].includes(this.state) || this.#silent !== null;
-                return await this.#call(method, params, Math.round(expiresAt - performance.now()), maySend, (result) => {
-                    this.#room.applyReply(method, params, result);
-                    if (method === "refreshToken")
-                        this.#credentials.storeRenewed(result.token ?? params.token);
-                    if (result.iceServers && !method.startsWith("app."))
-                        this.iceServers = result.iceServers;
-                    this.emit("changed", {});
-                    return result;
-                }, uniqueId);
-            }
-            catch (error) {
-                if (!(error instanceof palaver_errors_js_1.RequestRefused))
-                    throw error;
-                const waitMs = error.waitMs ?? (method === "sdpOffer" && error.reason === "timeout" ? OFFER_RETRY_MS : null);
-                if (waitMs === null || performance.now() + waitMs > expiresAt)
-                    throw error;
-                await this.#sleep(waitMs);
-            }
+    async #request(method, params, timeoutMs) {
+        if (this.state === "closed" || this.state === "idle") {
+            const cause = this.#closeError ? `the session has ended: ${this.#closeError.message}` : "not in a room";
+            throw new palaver_errors_js_1.PalaverError(`${method}: ${cause}`, "wrong_state");
         }
+        const options = { timeoutMs: timeoutMs ?? (MEDIA_SETUP.includes(method) ? MEDIA_SETUP_MS : REQUEST_MS), isPatient: timeoutMs === undefined };
+        return this.#requests.run(method, params, options, (result, text) => {
+            if (method === "sendMessage" && params.id)
+                this.#sentMessages.add(text, result);
+            this.#room.applyReply(method, params, result);
+            if (method === "refreshToken")
+                this.#credentials.storeRenewed(result.token ?? params.token);
+            if (result.iceServers && !method.startsWith("app."))
+                this.iceServers = result.iceServers;
+            this.emit("changed", {});
+            return result;
+        });
     }
     async say(data, { topic = "chat", ...delivery } = {}) {
+        if (data === undefined)
+            throw new TypeError("say: data is undefined, which JSON cannot carry: send null");
         const message = { topic, data, ...delivery, id: (0, palaver_requests_js_1.newId)() };
         const isLossy = delivery.lossy && !delivery.keep && this.#room.acceptsMessage(delivery.to);
         if (isLossy && this.#unreliableChannel.send(message))
@@ -193,26 +186,19 @@ class Palaver extends palaver_emitter_js_1.Emitter {
     }
     #sendLeave(params = {}) {
         if (this.#joinParams && this.state !== "closed")
-            this.#call("leave", params, REQUEST_MS, true, () => { }).catch(() => { });
+            this.#callNow("leave", params).catch(() => { });
     }
-    #call(method, params, timeoutMs, send, onResult, uniqueId = "") {
-        const { message, reply } = this.#requests.create(method, params, timeoutMs, (result) => {
-            if (method === "sendMessage" && "id" in params && params.id)
-                this.#sentMessages.add(message.text, result);
-            return onResult(result);
-        }, uniqueId);
-        if (send)
-            this.#send(message);
-        return reply;
+    #callNow(method, params, onResult = (result) => result, timeoutMs = REQUEST_MS) {
+        return this.#requests.run(method, params, { timeoutMs, isDirect: true }, onResult);
     }
-    #send({ method, text }) {
+    #send(method, text) {
         if (method === "leave" || method === "disconnect")
             this.#doubtsCloseCodes = false;
         if (method === "leave")
             this.#leaseKeeper.setPeer("", "left");
         if (method === "leave")
             this.#suspectedEnd = new palaver_errors_js_1.ConnectionLost(1000, "you left");
-        const sockets = method === "join" || !this.#silent ? [this.#socket] : [this.#silent.socket, method === "leave" ? this.#socket : null];
+        const sockets = ["auth", "join"].includes(method) || !this.#silent ? [this.#socket] : [this.#silent.socket, method === "leave" ? this.#socket : null];
         for (const socket of sockets)
             if (socket?.readyState === OPEN)
                 socket.send(text);
@@ -241,7 +227,13 @@ class Palaver extends palaver_emitter_js_1.Emitter {
     }
     async #authenticate(room) {
         await this.#connect(room);
-        return this.#call("auth", { token: await this.#credentials.token() }, REQUEST_MS, true, (reply) => reply).catch(this.#credentials.rethrow);
+        return this.#sendAuth(await this.#credentials.token()).catch(this.#credentials.rethrow);
+    }
+    #sendAuth(token) {
+        return this.#callNow("auth", { token }, (reply) => {
+            [this.#authenticatedSocket, this.#requests.maxBytes] = [this.#socket, reply.limits?.messageBytes ?? Infinity];
+            return reply;
+        });
     }
     async #joinFirstTime({ room, ...request }, shouldWait) {
         let expiresAt = performance.now() + REQUEST_MS;
@@ -298,9 +290,15 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         const token = await this.#credentials.token();
         const params = { ...this.#joinParams, ...(call && { call }), ...(keepWaiting && { keepWaiting }), token };
         const join = async (params) => {
-            if (!socket || socket !== this.#socket)
-                throw new palaver_errors_js_1.ConnectionLost(1006);
-            const reply = this.#call("join", params, this.#joinMs + (keepWaiting ? KEEP_WAITING_MS : 0), true, this.#onJoined.bind(this));
+            const sendJoin = () => {
+                if (!socket || socket !== this.#socket)
+                    throw new palaver_errors_js_1.ConnectionLost(1006);
+                return this.#callNow("join", params, this.#onJoined.bind(this), this.#joinMs + (keepWaiting ? KEEP_WAITING_MS : 0));
+            };
+            const isNew = socket && socket === this.#socket && socket !== this.#authenticatedSocket;
+            const reply = isNew && (0, palaver_text_js_1.byteLength)((0, palaver_text_js_1.encodeRequest)("join", params)) > SMALL_JOIN_BYTES
+                ? this.#sendAuth(token).then(sendJoin, (error) => (error.reason === "wrong_state" ? sendJoin() : Promise.reject(error)))
+                : sendJoin();
             reply.catch((error) => error.reason === "timeout" && !error.code && (this.#joinMs = Math.min(2 * this.#joinMs, 4 * REQUEST_MS)));
             if (this.#silent) {
                 this.#mayReplaceItself = true;
@@ -347,7 +345,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         socket.onclose = ({ code, reason }) => this.#isInUse(socket) && this.#dropSocket(code, reason, socket, this.#doubtsCloseCodes);
     }
     get #isJoining() {
-        return this.#requests.messages.some(({ method }) => method === "join");
+        return this.#requests.sent.some(({ method }) => method === "join");
     }
     #isInUse(socket) {
         return socket === this.#socket || socket === this.#silent?.socket;
@@ -369,6 +367,13 @@ class Palaver extends palaver_emitter_js_1.Emitter {
             Object.assign(error, { reason: "timeout", final: false });
         if (isInDoubt)
             Object.assign(error, { final: false });
+        if (hadSession && (OVERSIZED.includes(code) || code === 4505)) {
+            if (code === 4505)
+                this.#sentMessages.withdraw();
+            else
+                this.#requests.failLargest(error.message);
+            Object.assign(error, { final: false });
+        }
         const mayHaveEnded = hadSession && (isInDoubt ? SESSION_ENDS.includes(code) : code === 4504 && this.#mayReplaceItself);
         if (mayHaveEnded)
             this.#suspectedEnd = new palaver_errors_js_1.ConnectionLost(code, text);
@@ -563,8 +568,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         else if (type === "messagesDeleted" && params.identity === this.you?.identity)
             this.#sentMessages.withdraw();
         else if (type === "roomUpdated")
-            for (const text of this.#sentMessages.followChat(params.chat))
-                this.#socket?.send(text);
+            this.#requests.repeatMessages(this.#sentMessages.followChat(params.chat), REQUEST_MS);
         this.emit(type, params);
     }
     #intercept(type, params) {
@@ -594,6 +598,8 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         this.iceServers = (reply.iceServers ?? []);
         this.#hasDataChannels = reply.dataChannels ?? false;
         this.limits = reply.limits ?? {};
+        this.#authenticatedSocket = this.#socket;
+        [this.#requests.maxBytes, this.#requests.nodeHasQueues] = [reply.limits?.["messageBytes"] ?? Infinity, Boolean(reply.session.hasQueues)];
         const hadJoined = this.you !== null;
         const resumed = hadJoined && reply.resumed;
         if (!resumed && hadJoined) {
@@ -604,11 +610,9 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         }
         this.#leaseKeeper.setPeer(reply.you.peer);
         this.#sentMessages.followResume();
-        for (const text of this.#sentMessages.repeatAfter(reply.you.lastMessage))
-            this.#socket?.send(text);
-        for (const message of this.#requests.messages)
-            this.#send(message);
+        const withheld = resumed && !Array.isArray(reply.missed) ? this.#withholdMessages(reply) : [];
         this.state = "joined";
+        this.#requests.resume(this.#sentMessages.repeatAfter(reply.you.lastMessage), REQUEST_MS);
         if (resumed && Array.isArray(reply.missed)) {
             this.#room.details = reply.room;
             for (const { method, params } of reply.missed)
@@ -625,6 +629,8 @@ class Palaver extends palaver_emitter_js_1.Emitter {
             this.emit("changed", {});
         }
         this.#seq = reply.seq;
+        if (withheld.length > 0)
+            this.emit("messagesWithheld", { ids: withheld });
         this.#sentMessages.followResume(reply.you.lastMessage, reply.room.chat);
         if (this.#credentials.isDue)
             void this.#credentials.renew(this);
@@ -632,8 +638,18 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         this.#heartbeat.start(reply.session.pingMs, () => this.#sendHeartbeat(), onTimeout, () => this.rttMs ?? 0);
         this.emit("state", { state: "joined", resumed: Boolean(resumed) });
     }
+    #withholdMessages({ room, peers, you }) {
+        const known = new Set([...this.peers.values()].map(({ identity }) => identity));
+        if (!this.room?.locked || room.locked || peers.every(({ identity }) => known.has(identity)))
+            return [];
+        const ids = [...this.#sentMessages.repeatAfter(you.lastMessage)].map(({ id }) => id ?? "");
+        this.#sentMessages.withdraw();
+        const conflict = { code: -32008, message: "the room has lost its lock, and has a stranger", data: { reason: "conflict" } };
+        this.#requests.fail(new palaver_errors_js_1.RequestRefused("sendMessage", conflict), (method) => method === "sendMessage");
+        return ids;
+    }
     #sendHeartbeat() {
-        const [sentAt, bytesAhead] = [performance.now(), new Blob(this.#requests.messages.map(({ text }) => text)).size];
+        const [sentAt, bytesAhead] = [performance.now(), this.#requests.sent.reduce((sum, { bytes }) => sum + bytes, 0)];
         this.call("heartbeat", { t: Date.now(), rttMs: this.rttMs ?? undefined, seqSeen: this.#seq }).then(({ serverTime, nodes }) => {
             if (nodes)
                 this.#route.setClusterUrls(nodes);

@@ -599,7 +599,7 @@ export interface JoinResult {
     messages?: Message[] | undefined;
     /** Whether the media node supports data channels. */
     dataChannels?: boolean | undefined;
-    /** Limits on what you receive: `consumers`, `mediaTransports` and `sdpBytes`. */
+    /** Your limits: `consumers`, `mediaTransports`, `messageBytes` and `sdpBytes`. */
     limits?: Record<string, number> | undefined;
     /** Recently deleted messages, which you may still show. */
     deletions?: Deletion[] | undefined;
@@ -1440,6 +1440,8 @@ export interface SessionInfo {
     graceMs: number;
     /** Whether a resume tells why the session has ended. */
     confirmsEnds?: boolean | undefined;
+    /** Whether a refused request stops its `queue`. */
+    hasQueues?: boolean | undefined;
 }
 export interface SetRole {
     peer: string;

@@ -31,8 +31,6 @@ MAX_RESULT_BYTES: Final = 64 << 10
 """Maximum size of a result or an error as JSON, in bytes. Larger replies could fill the caller's send queue."""
 MAX_CALLS_PER_CLIENT: Final = 32
 """Maximum number of waiting requests with which a client may start another call, which is the size of a batch."""
-MIN_UNIQUE_ID: Final = 16
-"""Length from which a request's string id counts as unique, in characters. Clients may reuse shorter ids for new calls."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -111,9 +109,9 @@ class AppMethod:
             private=dict((message.session.claims and message.session.claims.private) or {}),
         )
         call = partial(self._call, run, partial(self._handler, caller, params))
-        if not isinstance(message.id, str) or len(message.id) < MIN_UNIQUE_ID:
+        if (unique_id := message.unique_id) is None:
             return call()
-        return run_once((room.id, participant.peer, self.name, message.id, hash(bytes(message.raw))), call)
+        return run_once((room.id, participant.peer, self.name, unique_id, hash(bytes(message.raw))), call)
 
     def _decode_params(self, message: Message) -> Any:
         if len(memoryview(message.raw)) > MAX_PARAMS_BYTES:

@@ -16,7 +16,7 @@ export class SentMessages {
         if (this.#requests.size > MAX_REPEATED + 1)
             this.#requests.delete(this.#requests.keys().next().value ?? "");
     }
-    /** Exclude the messages so far from repetition, which could undo a moderator's deletion. */
+    /** Exclude the messages so far from repetition, which could undo a moderator's deletion or reach a stranger. */
     withdraw() {
         for (const id of this.#requests.keys())
             this.#requests.set(id, null);
@@ -34,14 +34,14 @@ export class SentMessages {
         yield* this.repeatAfter(this.#unconfirmedAfter);
         this.#unconfirmedAfter = null;
     }
-    /** Yield notifications that repeat the messages after `lastId`. Yield none for an unknown id, so that none is overtaken. */
+    /** Yield the params that repeat the messages after `lastId`. Yield none for an unknown id, so that none is overtaken. */
     *repeatAfter(lastId) {
         let isMissing = false;
         for (const [id, request] of this.#requests) {
             if (isMissing && request) {
                 const params = { ...JSON.parse(request.text).params, repeats: { at: request.at } };
                 if (!params.lossy)
-                    yield JSON.stringify({ jsonrpc: "2.0", method: "sendMessage", params });
+                    yield params;
             }
             isMissing ||= id === lastId;
         }

@@ -79,7 +79,9 @@ export class PeerRequests {
             await reply({ result: (await handler(params, from)) ?? null });
         }
         catch (error) {
-            await reply({ error: errorReply(method, error) }).catch(() => { }); // the caller has left
+            const refuse = (cause) => reply({ error: errorReply(method, cause) });
+            // The data of a refusal may be no JSON, or too large. Any other failure means that the caller has left.
+            await refuse(error).catch((cause) => (cause instanceof TypeError || cause.reason === "too_large") && refuse(cause)).catch(() => { });
         }
         finally {
             this.#running--;

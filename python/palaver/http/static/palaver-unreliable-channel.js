@@ -1,8 +1,8 @@
 /** Data channel to the media node for unreliable, unordered messages. */
-import { toJson } from "./palaver-text.js";
+import { byteLength, encodeRequest } from "./palaver-text.js";
 const LABEL = "lossy";
-/** Maximum length of a message on the data channel, in characters. Longer messages use the WebSocket, where the node can refuse them. */
-const MAX_LENGTH = 16 * 1024;
+/** Maximum size of a message on the data channel, in bytes. Longer messages use the WebSocket, where the node can refuse them. */
+const MAX_BYTES = 16 * 1024;
 /** Maximum number of bytes in the send buffer. Further messages are dropped. */
 const MAX_BUFFERED = 64 * 1024;
 export class UnreliableChannel {
@@ -34,8 +34,8 @@ export class UnreliableChannel {
         const channel = this.#channel;
         if (channel?.readyState !== "open")
             return false;
-        const text = toJson({ jsonrpc: "2.0", method: "sendMessage", params });
-        if (text.length > MAX_LENGTH)
+        const text = encodeRequest("sendMessage", params);
+        if (byteLength(text) > MAX_BYTES)
             return false;
         if (channel.bufferedAmount <= MAX_BUFFERED)
             channel.send(text);

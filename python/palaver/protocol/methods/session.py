@@ -96,6 +96,7 @@ class SessionInfo(Result):
     ping_ms: int
     grace_ms: int
     confirms_ends: Annotated[bool, Meta(description="Whether a resume tells why the session has ended.")] = False
+    has_queues: Annotated[bool, Meta(description="Whether a refused request stops its `queue`.")] = False
 
 
 class OwnPeerInfo(Result):
@@ -177,7 +178,7 @@ class JoinResult(Result):
     messages: Annotated[list[Message], Meta(description="Stored messages, the oldest first.")] = []
     data_channels: Annotated[bool, Meta(description="Whether the media node supports data channels.")] = False
     limits: Annotated[
-        dict[str, int], Meta(description="Limits on what you receive: `consumers`, `mediaTransports` and `sdpBytes`.")
+        dict[str, int], Meta(description="Your limits: `consumers`, `mediaTransports`, `messageBytes` and `sdpBytes`.")
     ] = {}
     deletions: Annotated[list[Deletion], Meta(description="Recently deleted messages, which you may still show.")] = []
     message_seqs: Annotated[

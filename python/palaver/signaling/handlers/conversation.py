@@ -149,6 +149,9 @@ class ConversationHandler:
         target = room.participants.get(params.peer or actor.peer)
         if target is None or (target.hidden and target is not actor and not actor.is_moderator):
             raise ProtocolError("not_found", "there is no such participant", path="$.peer")
+        key = message.queued_id
+        if key in actor.reply_cache.replies(RoomVersionResult):
+            return UpdatePeerResult(room.version, target.name, target.attributes)
         if target is not actor:
             require_moderator(actor.role)
         elif not may_update_itself(actor.grants, actor.role):
@@ -158,7 +161,10 @@ class ConversationHandler:
             check_kind_unchanged(actor.attributes, params.attributes)  # no grant would allow that change
             changed = [key for key, value in params.attributes.items() if value != actor.attributes.get(key)]
             check_may_choose(claims, changed if params.name in (None, actor.name) else [OWN_NAME, *changed])
-        return self.administration.update_peer(room, target, params, participant_as_principal(actor))
+        result = self.administration.update_peer(room, target, params, participant_as_principal(actor))
+        if key is not None:
+            actor.reply_cache.add(key, RoomVersionResult(result.version, True))
+        return result
 
     def update_room(self, message: Message, params: UpdateRoom) -> RoomVersionResult:
         room, actor = caller_as_moderator(message)

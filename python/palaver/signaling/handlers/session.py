@@ -635,7 +635,12 @@ class SessionHandler:
         history = ChatHistory.of(retained.with_seqs()) if retained.messages else ChatHistory([], {})
         return JoinResult(
             session=SessionInfo(
-                session.session_id, session.ticket, self.settings.gateway.ping_ms, self.settings.rooms.grace_ms, True
+                session.session_id,
+                session.ticket,
+                self.settings.gateway.ping_ms,
+                self.settings.rooms.grace_ms,
+                True,
+                True,
             ),
             you=OwnPeerInfo(
                 participant.peer,
@@ -662,6 +667,7 @@ class SessionHandler:
             limits={
                 "consumers": limits.consumers_per_peer,
                 "mediaTransports": limits.media_transports_per_peer,
+                "messageBytes": self.settings.gateway.max_message_bytes,
                 "sdpBytes": limits.sdp_bytes,
             },
         )

@@ -1,0 +1,144 @@
+"""Order and size of the requests of both shipped clients, with a simulated node that has the default limits."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import closing
+from itertools import count
+from typing import Any
+
+import pytest
+
+from harness.browsers.page_modules import needs_node
+from harness.histories.shipped import testbed as testbeds
+from harness.histories.shipped.history import Scenario
+from harness.histories.shipped.workload import LANGUAGES
+from palaver.signaling import message_handler
+
+pytestmark = [needs_node, pytest.mark.slow, pytest.mark.untimed]
+DELAY_SECONDS = 0.05
+PIECE = ("say", 15_000)
+
+
+class Talk:
+    """Room in which Ada makes calls without awaiting them, and Ben watches."""
+
+    def __init__(self, testbed: testbeds.Testbed) -> None:
+        self.testbed, self._numbers = testbed, count(1)
+        for person in ("ben", "ada"):
+            testbed.delays[person] = DELAY_SECONDS
+            testbed.act(person, "join", testbed.url_of("a"), testbed.cluster.token(person), person)
+            self.wait(1.0)
+        testbed.entries.clear()
+        self.began = testbed.now
+
+    def call(self, *actions: tuple[Any, ...]) -> list[int]:
+        numbers = [next(self._numbers) for _ in actions]
+        for number, (action, *arguments) in zip(numbers, actions, strict=True):
+            self.testbed.act("ada", action, number, *arguments)
+        return numbers
+
+    def wait(self, seconds: float) -> None:
+        self.testbed.clock.run(seconds)
+
+    def seen(self, person: str, name: str) -> list[dict[str, Any]]:
+        return [entry.details for entry in self.testbed.entries if (entry.person, entry.name) == (person, name)]
+
+    @property
+    def effects(self) -> list[int]:
+        return [effect["call"] for effect in self.seen("ben", "effect")]
+
+    @property
+    def errors(self) -> dict[int, str]:
+        return {result["call"]: result["error"] for result in self.seen("ada", "returned") if "error" in result}
+
+
+@pytest.fixture(scope="module")
+def processes() -> Iterator[testbeds.Processes]:
+    with testbeds.client_processes() as started:
+        yield started
+
+
+@pytest.fixture(params=LANGUAGES)
+def talk(request: pytest.FixtureRequest, processes: testbeds.Processes) -> Iterator[Talk]:
+    scenario = Scenario(0, {"ada": request.param, "ben": "typescript"}, 1, "proxy", False, ())
+    with closing(testbeds.Testbed(scenario, processes)) as testbed:
+        yield Talk(testbed)
+
+
+def test_ordinary_requests_are_pipelined(talk: Talk) -> None:
+    calls = talk.call(*[("say", 100), ("update",)] * 20)
+    talk.wait(3 * DELAY_SECONDS)
+    assert talk.effects == calls
+
+
+def test_burst_of_400_pieces_arrives_whole_and_in_order_and_delays_no_offer(talk: Talk) -> None:
+    calls = talk.call(*[*[PIECE] * 10, ("say", 10), ("update",)] * 40)
+    talk.wait(2.0)
+    talk.testbed.act("ada", "publish", 0, 1, 2)
+    talk.wait(1.0)
+    assert talk.seen("ben", "transportOffer")
+    talk.wait(25.0)
+    assert (talk.effects, talk.errors, talk.seen("ada", "socket closed")) == (calls, {}, [])
+
+
+def test_burst_beyond_the_request_rate_arrives_in_order(talk: Talk) -> None:
+    calls = talk.call(*[("say", 10)] * 2000)
+    talk.wait(8.0)
+    assert (talk.effects, talk.errors, talk.seen("ada", "socket closed")) == (calls, {}, [])
+
+
+@pytest.mark.soak
+def test_calls_beyond_the_backlog_or_their_timeout_fail_and_never_arrive(talk: Talk) -> None:
+    calls = talk.call(*[PIECE] * 300, ("ask", 10, "ben"), *[PIECE] * 300)
+    talk.wait(40.0)
+    assert {calls[300], calls[-1]} <= talk.errors.keys()
+    assert "8 MiB" in talk.errors[calls[-1]]
+    assert talk.effects == [call for call in calls if call not in talk.errors]
+    assert len(talk.effects) > 500
+
+
+def test_request_that_is_overtaken_at_a_node_without_queues_fails(talk: Talk, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(message_handler, "stop_queue", lambda *arguments: None, raising=False)
+    calls = talk.call(*[PIECE, ("say", 10)] * 40)
+    talk.wait(10.0)
+    assert talk.errors
+    assert talk.effects == [call for call in calls if call not in talk.errors]
+
+
+def test_changes_whose_replies_are_lost_are_not_applied_again(talk: Talk) -> None:
+    calls = talk.call(("update",), ("say", 10), ("update",), ("update",))
+    talk.wait(1.5 * DELAY_SECONDS)
+    talk.testbed.sockets_of("ada")[0].break_off()
+    talk.wait(3.0)
+    assert (talk.effects, talk.errors, len(talk.seen("ada", "returned"))) == (calls, {}, 4)
+
+
+def test_request_above_the_limit_of_the_node_is_not_sent(talk: Talk) -> None:
+    large, small = talk.call(("say", 300_000), ("say", 10))
+    talk.wait(1.0)
+    assert "too_large" in talk.errors[large]
+    assert (talk.effects, talk.seen("ada", "socket closed")) == ([small], [])
+
+
+def test_request_above_the_limit_of_a_proxy_is_not_sent_again(talk: Talk, monkeypatch: pytest.MonkeyPatch) -> None:
+    submit = testbeds.Socket.submit
+
+    def submit_small(socket: testbeds.Socket, message: bytes) -> None:
+        if len(message) > 10_000:
+            socket.end(1009, "")
+            socket.testbed.clock.later(DELAY_SECONDS, socket.silence)
+        elif socket.is_open:
+            submit(socket, message)
+
+    monkeypatch.setattr(testbeds.Socket, "submit", submit_small)
+    first, large, last = talk.call(("say", 10), PIECE, ("say", 10))
+    talk.wait(3.0)
+    assert ([*talk.errors], talk.effects, len(talk.seen("ada", "resumed"))) == ([large], [first, last], 1)
+    assert "too_large" in talk.errors[large]
+
+
+def test_many_refused_requests_do_not_end_the_session(talk: Talk) -> None:
+    *refused, last = talk.call(*[("say", 20_000)] * 15, ("say", 10))
+    talk.wait(5.0)
+    assert ([*talk.errors], talk.effects, talk.seen("ada", "closed")) == (refused, [last], [])
