@@ -6,7 +6,7 @@ import shutil
 import subprocess
 from collections.abc import AsyncIterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, closing
 from pathlib import Path
 
 import pytest
@@ -16,6 +16,7 @@ from pytest_asyncio import is_async_test
 
 from harness.browsers.browser import Launch, chromium, chromium_path, headless_shell_path
 from harness.browsers.meeting_page import Meeting
+from harness.networks.host_network import HostNetwork
 from harness.suite.suites import suite_of
 
 
@@ -59,6 +60,22 @@ async def browser(request: pytest.FixtureRequest, launch_once: Launch) -> Browse
 async def meeting(browser: Browser) -> AsyncIterator[Meeting]:
     async with AsyncExitStack() as stack:
         yield Meeting(browser, stack)
+
+
+@pytest_asyncio.fixture(loop_scope="package")
+async def isolated_meeting() -> AsyncIterator[Meeting]:
+    """A meeting on a simulated host, where the test's programs run too, because GStreamer searches its network for routers."""
+    with closing(HostNetwork()) as network:
+        network.add(1)
+        # A thread stays in the network namespace in which it was started, and later tests use the same event loop.
+        loop = asyncio.get_running_loop()
+        loop.set_default_executor(ThreadPoolExecutor())
+        try:
+            with network.inside(1):
+                async with chromium() as browser, AsyncExitStack() as stack:
+                    yield Meeting(browser, stack)
+        finally:
+            loop.set_default_executor(ThreadPoolExecutor())
 
 
 @pytest.fixture(scope="module")

@@ -6,20 +6,17 @@ import asyncio
 import os
 import shlex
 import subprocess
-from collections.abc import AsyncIterator
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import AsyncExitStack, closing
 from pathlib import Path
 
 import pytest
-import pytest_asyncio
 from aiohttp import web
 
 from harness.apps.web_app import serve_application
-from harness.browsers.browser import chromium, chromium_path
+from harness.browsers.browser import chromium_path
 from harness.browsers.meeting_page import ROOM, Meeting
-from harness.networks.host_network import HostNetwork, needs_hosts
+from harness.networks.host_network import needs_hosts
 from harness.processes.node import RunningNode
+from harness.programs.gstreamer import SYSTEM_PYTHON, require_gstreamer
 from harness.programs.manual import code_blocks
 from harness.rtc.whip import WHIP_ENABLED, endpoint_url
 from harness.suite.suites import for_soak
@@ -35,8 +32,6 @@ pytestmark = [
 MANUAL = "docs/streaming.md"
 TONE_HZ = 440
 """Frequency of GStreamer's test tone."""
-SYSTEM_PYTHON = "/usr/bin/python3"
-"""The Python that Debian installs GStreamer's bindings for."""
 
 PLAYS = """async (tone) => {
     const video = document.querySelector("video");
@@ -67,22 +62,6 @@ def folder(ffmpeg: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
     ):
         subprocess.run([ffmpeg, "-loglevel", "error", *arguments], cwd=folder, check=True)
     return folder
-
-
-@pytest_asyncio.fixture(loop_scope="package")
-async def isolated_meeting() -> AsyncIterator[Meeting]:
-    """A meeting on a simulated host, where the test's programs run too, because GStreamer searches its network for routers."""
-    with closing(HostNetwork()) as network:
-        network.add(1)
-        # A thread stays in the network namespace in which it was started, and later tests use the same event loop.
-        loop = asyncio.get_running_loop()
-        loop.set_default_executor(ThreadPoolExecutor())
-        try:
-            with network.inside(1):
-                async with chromium() as browser, AsyncExitStack() as stack:
-                    yield Meeting(browser, stack)
-        finally:
-            loop.set_default_executor(ThreadPoolExecutor())
 
 
 def with_url(text: str, node: RunningNode, path: str, invitation: CreateInvitation) -> str:
@@ -126,8 +105,7 @@ async def test_a_late_joining_browser_plays_audio_and_video_published_by_ffmpeg(
 async def test_a_late_joining_browser_plays_audio_and_video_published_by_gstreamer(
     isolated_meeting: Meeting, tmp_path: Path
 ) -> None:
-    if subprocess.run([SYSTEM_PYTHON, "-c", "import gi; gi.require_version('GstWebRTC', '1.0')"]).returncode:
-        pytest.skip(f"GStreamer is not installed (Debian: see {MANUAL})")
+    require_gstreamer()
     node = await isolated_meeting.node(doors=WHIP_ENABLED)
     (shown,) = code_blocks(MANUAL, "python", "GStreamer")
     await watch_twice(

@@ -21,14 +21,14 @@ SECONDS = 150
 def build_go_participant(directory: Path, *, has_newest_pion: bool = False) -> list[Path]:
     """Build the program, and write its media files into a directory. Return the command line for `process_client`."""
     tone, small, large = directory / "tone.ogg", directory / "small.ivf", directory / "large.ivf"
-    _write_tone(tone)
-    _write_picture(small, 160, 90)
-    _write_picture(large, 320, 180)
+    write_tone(tone)
+    write_picture(small, 160, 90)
+    write_picture(large, 320, 180)
     module = upgraded_module(HERE / "go", "github.com/pion/webrtc/v4") if has_newest_pion else HERE / "go"
     return [go_program(module), tone, small, large]
 
 
-def _write_tone(path: Path) -> None:
+def write_tone(path: Path) -> None:
     second = (np.sin(np.arange(RATE) * 2 * np.pi * 400 / RATE) * 10_000).astype(np.int16)
     frame = av.AudioFrame.from_ndarray(np.tile(second, (1, SECONDS)), format="s16", layout="mono")
     frame.sample_rate, frame.pts = RATE, 0
@@ -38,7 +38,7 @@ def _write_tone(path: Path) -> None:
         file.mux([*stream.encode(frame), *stream.encode(None)])
 
 
-def _write_picture(path: Path, width: int, height: int, fps: int = 5) -> None:
+def write_picture(path: Path, width: int, height: int, fps: int = 5) -> None:
     with av.open(path, "w") as file:
         # The SDK cannot answer a keyframe request from a file, so each second has a keyframe.
         stream = file.add_stream("libvpx", fps, {"g": str(fps), "deadline": "realtime"}, width=width, height=height)

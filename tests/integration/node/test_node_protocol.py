@@ -103,7 +103,8 @@ def learn(shown: Any, real: Any, words: dict[str, Any]) -> None:
 async def test_example_message_exchange_in_the_protocol_docs_matches_a_real_node() -> None:
     call, back = re.findall(r"^```\n(→.*?)^```", GUIDE, re.DOTALL | re.MULTILINE)
     async with running_node() as node, clients(node, "alice", "bob", "alice again") as (alice, bob, again):
-        words = {"eyJ…": node.token("alice"), "v=0…": SDP}
+        first = await bob.call("join", room="demo", token=node.token("bob"), call="p2p")
+        words = {"eyJ…": node.token("alice"), "v=0…": SDP, "p_0237": first["you"]["peer"]}
 
         def send(text: str) -> str:
             text = re.sub(r'"([^"]+)"', lambda word: json.dumps(words.get(word[1], word[1])), text)
@@ -114,11 +115,9 @@ async def test_example_message_exchange_in_the_protocol_docs_matches_a_real_node
                 await alice.socket.send_str(send(text))
                 continue
             shown = json.loads(text)
-            if shown.get("method") == "peerJoined":
-                await bob.call("join", room="demo", token=node.token("bob"))
             if shown.get("method") == "transportAnswer":
                 received = await bob.event("transportOffer")
-                await bob.call("sdpAnswer", transport="call", to=received["from"], sdp=SDP, generation=1)
+                await bob.call("sdpAnswer", transport="p2p", to=received["from"], sdp=SDP, generation=1)
             learn(shown, await alice.receive(), words)
         await alice.socket.close()
         await again.socket.send_str(send(back.removeprefix("→ ")))
@@ -149,6 +148,7 @@ async def test_abridged_exchange_in_the_client_guide_matches_a_real_node(heading
     async with running_node(media={"embedded": True}) as node, clients(node, *names) as connected:
         people = dict(zip(names, connected, strict=True))
         placeholders = {f"{way} offer…": offer(media("opus", f"a={way}")) for way in ("sendonly", "recvonly")}
+        placeholders["candidate:…"] = "candidate:1 1 udp 1 127.0.0.1 9 typ host"
         placeholders["token of carol…"] = node.token("carol")
         for name, role in (("alice", "moderator"), ("bob", "participant")):
             joined = await people[name].call("join", room="demo", token=node.token(name, role=role), call="node")
