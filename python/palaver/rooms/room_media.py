@@ -251,6 +251,13 @@ class RoomMedia:
             if transport.state == "failed":
                 self.announce_transport_state(participant.peer, transport)
 
+    def repeat_wanted_layers(self, participant: Participant) -> None:
+        """Send the wanted layers to a publisher who got a snapshot, and may have stopped layers that have consumers by now."""
+        for producer in participant.producers.values():
+            if producer.announced_backup or any(producer.announced_layers):
+                wanted = events.ProducerWanted(producer.id, producer.announced_layers, producer.announced_backup)
+                self._room.notify(wanted, to=participant.peer)
+
     # --- media ---
 
     def count_publishers(self) -> int:

@@ -86,3 +86,18 @@ def test_preferred_video_height_sets_no_layer_limit_if_the_publisher_declared_no
     bob.call("createConsumer", id="c", producer="camera", transport="r")
     bob.call("preferredLayers", id="c", height=720)
     assert media.wishes[-1][2] == 7
+
+
+def test_a_publisher_learns_the_wanted_layers_after_a_snapshot(stage: Stage) -> None:
+    """Otherwise a publisher that has stopped its higher layers would keep them stopped."""
+    alice, bob = stage.enter("alice"), stage.enter("bob")
+    encodings = [{"rid": "low"}, {"rid": "high"}]
+    alice.call("createProducer", id="camera", transport="s", kind="video", source="camera", encodings=encodings)
+    senders = [stage.enter(f"other {number}") for number in range(30)]
+    alice.lose()
+    bob.call("createConsumer", id="c", producer="camera", transport="r", paused=False)
+    for sender in senders * 35:
+        sender.call("sendMessage", topic="cursor", data=0, to=[bob.peer])
+    resumed = stage.connect(stage.token("alice"))
+    assert resumed.resume(alice)["missed"] == "snapshot"
+    assert [event["layers"] for event in resumed.take("producerWanted")] == [[1]]

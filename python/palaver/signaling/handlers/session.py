@@ -220,6 +220,7 @@ class SessionHandler:
             result.missed = "snapshot"
             result.messages, result.message_seqs = room.messages.visible_to(participant)
             message.work += len(room.log)
+            room.media.repeat_wanted_layers(participant)
         else:
             result.missed = [Raw(event) for event in missed]
             result.messages, result.message_seqs = [], {}
