@@ -1,4 +1,4 @@
-"""Negotiation of a page's peer-to-peer call with other pages and with plain peers, also when descriptions are lost or unusable."""
+"""Negotiation of a page's peer-to-peer call with pages and plain peers, also when descriptions are lost or unusable."""
 
 from __future__ import annotations
 
@@ -112,7 +112,8 @@ SLOW_CASES: Cases = {
     "an unusable answer is refused, and the next offer connects": (
         """const ben = Object.assign(plainPeer(await join("ben"), anna.id), { camera: video(80) });
         ben.editAnswer = (sdp) => (ben.rejections.length > 0 ? sdp : sdp.replace(/a=fingerprint:.*\\r\\n/g, ""));
-        return [await anna.sees("ben"), /fingerprint/.test(ben.rejections), anna.problems.splice(0).map(({ reason }) => reason)];""",
+        const camera = await anna.sees("ben");
+        return [camera, /fingerprint/.test(ben.rejections), anna.problems.splice(0).map(({ reason }) => reason)];""",
         [80, True, ["sdp_rejected"]],
     ),
     "a lost answer and a lost offer are repeated on the same connection": (
@@ -126,7 +127,8 @@ SLOW_CASES: Cases = {
         const camera = await ben.sees("anna");
         lost.add("transportOffer");
         await anna.call.publish({ screen: video(96) });
-        return [camera, await ben.sees("anna", "screen"), lost.size, ben.call.connections[0] === connections[0], ...ben.problems];""",
+        const screen = await ben.sees("anna", "screen");
+        return [camera, screen, lost.size, ben.call.connections[0] === connections[0], ...ben.problems];""",
         [64, 96, 0, True],
     ),
     "a refused screen leaves the cameras running, and is offered again at the next reason": (
@@ -167,7 +169,8 @@ RUN = """async () => {
 
 
 @pytest.mark.parametrize(
-    "cases", [pytest.param(CASES, id="at once"), pytest.param(SLOW_CASES, id="after a deadline", marks=pytest.mark.soak)]
+    "cases",
+    [pytest.param(CASES, id="at once"), pytest.param(SLOW_CASES, id="after a deadline", marks=pytest.mark.soak)],
 )
 async def test_page_connects_with_all_tracks_or_names_the_cause(
     meeting: Meeting, subtests: pytest.Subtests, cases: Cases

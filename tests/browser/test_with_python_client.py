@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 from av import VideoFrame
-from playwright.async_api import expect
+from playwright.async_api import Page, expect
 
 from harness.browsers.browser import KEPT
 from harness.browsers.meeting_page import ROOM, Meeting
@@ -128,3 +128,38 @@ async def test_python_client_that_joins_later_starts_a_peer_to_peer_call_with_th
     await anna.wait_for_video("bot")
     await anna.wait_for_tile("bot", microphone="off")
     await expect(anna.tile("bot").locator(".note")).to_be_hidden()
+
+
+def two_cameras() -> list[TestPicture]:
+    return [TestPicture(), TestPicture(width=160, height=120)]
+
+
+async def wait_for_cameras(page: Page, place: str, widths: list[int]) -> None:
+    async with asyncio.timeout(TIMEOUT_SECONDS):
+        await page.evaluate(_ARE_WIDE, [TILES[place][0], widths])
+
+
+async def test_meeting_page_shows_both_cameras_of_a_python_client_that_only_answers_also_after_its_restart(
+    meeting: Meeting,
+) -> None:
+    bot = await meeting.bot("bot")
+    bot.answer_calls(lambda _: two_cameras())
+    anna = await meeting.join("anna", "p2p")
+    await wait_for_cameras(anna.page, "the meeting page", [320, 160])
+    await bot.leave()
+    await wait_for_cameras(anna.page, "the meeting page", [])
+    (await meeting.bot("bot")).answer_calls(lambda _: two_cameras())
+    await wait_for_cameras(anna.page, "the meeting page", [320, 160])
+    assert anna.problems == []
+
+
+@pytest.mark.soak
+async def test_call_element_shows_each_camera_of_a_python_client_that_calls_it(meeting: Meeting) -> None:
+    node = await meeting.node(rooms={"call": "p2p"})
+    page = await meeting.page_with_element(room=ROOM, token=node.token("anna", room=ROOM), auto="")
+    await expect(page.locator("palaver-tile")).to_have_count(1)
+    bot = await meeting.bot("bot")
+    call = await bot.call_peer(next(iter(bot.room.peers)), two_cameras())
+    await wait_for_cameras(page, "<palaver-call>", [320, 160])
+    call.send(TestPicture(width=240, height=120))
+    await wait_for_cameras(page, "<palaver-call>", [320, 160, 240])

@@ -356,6 +356,7 @@ export class RemotePeer {
       this.update();
       await reply;
     } catch (error: any) {
+      this.#clearDeadline();
       this.#owesOffer ||= wasOffering === true; // the peer's offer has displaced that of this side
       return this.#onAnswerFailed(offer, error);
     }

@@ -214,6 +214,7 @@ class Call extends palaver_emitter_js_1.Emitter {
         this.listen({
             youMuted: ({ producers }) => this.#setModeratorMute(producers, true),
             producerResumed: ({ id }) => this.#setModeratorMute([id], false),
+            snapshot: () => this.#readModeratorMutes(),
             state: ({ state, resumed }) => {
                 this.checkBlocked();
                 if (state === "joined" && resumed)
@@ -375,6 +376,14 @@ class Call extends palaver_emitter_js_1.Emitter {
         for (const local of this.local.values())
             if (producers.includes(local.producer))
                 local.held = held;
+        this.#localChanged();
+    }
+    #readModeratorMutes() {
+        for (const { id, paused, pausedBy } of this.client.you?.producers ?? []) {
+            const local = this.localOf(id);
+            if (local)
+                local.held = pausedBy.moderator || (paused && (local.held || !local.muted));
+        }
         this.#localChanged();
     }
     #localChanged() {

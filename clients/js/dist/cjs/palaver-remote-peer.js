@@ -292,6 +292,7 @@ class RemotePeer {
             await reply;
         }
         catch (error) {
+            this.#clearDeadline();
             this.#owesOffer ||= wasOffering === true;
             return this.#onAnswerFailed(offer, error);
         }

@@ -262,6 +262,7 @@ export class Call extends Emitter {
         this.listen({
             youMuted: ({ producers }) => this.#setModeratorMute(producers, true),
             producerResumed: ({ id }) => this.#setModeratorMute([id], false),
+            snapshot: () => this.#readModeratorMutes(),
             state: ({ state, resumed }) => {
                 this.checkBlocked();
                 if (state === "joined" && resumed)
@@ -441,6 +442,15 @@ export class Call extends Emitter {
         for (const local of this.local.values())
             if (producers.includes(local.producer))
                 local.held = held;
+        this.#localChanged();
+    }
+    /** Take the mutes from a snapshot, which replaces their events. A microphone or camera stays paused after the end of a moderator's mute. */
+    #readModeratorMutes() {
+        for (const { id, paused, pausedBy } of this.client.you?.producers ?? []) {
+            const local = this.localOf(id);
+            if (local)
+                local.held = pausedBy.moderator || (paused && (local.held || !local.muted));
+        }
         this.#localChanged();
     }
     #localChanged() {

@@ -343,6 +343,7 @@ export class RemotePeer {
             await reply;
         }
         catch (error) {
+            this.#clearDeadline();
             this.#owesOffer ||= wasOffering === true; // the peer's offer has displaced that of this side
             return this.#onAnswerFailed(offer, error);
         }
