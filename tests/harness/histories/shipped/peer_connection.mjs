@@ -38,7 +38,15 @@ export class MediaStreamTrack extends EventTarget {
 
   constructor(kind, picture) {
     super();
-    Object.assign(this, { kind, picture });
+    Object.assign(this, { kind, picture, muted: picture === undefined });
+  }
+
+  play(picture) {
+    if (this.enabled) this.onframe?.(picture);
+    if (!this.muted) return;
+    this.muted = false;
+    this.onunmute?.();
+    this.dispatchEvent(new Event("unmute"));
   }
 
   stop() {
@@ -212,7 +220,7 @@ export class RTCPeerConnection extends EventTarget {
 
   receive(ssrc, picture) {
     const transceiver = this.#transceiverOf(sectionsOf(this.remoteDescription).find((section) => section.ssrc === ssrc)?.mid);
-    if (receives(transceiver?.currentDirection) && transceiver.receiver.track.enabled) transceiver.receiver.track.onframe?.(picture);
+    if (receives(transceiver?.currentDirection)) transceiver.receiver.track.play(picture);
   }
 
   // ---- internals
