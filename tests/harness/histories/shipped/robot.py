@@ -82,6 +82,7 @@ class Robot:
         client.on("rejoined", lambda event: self._see_seat("joined"))
         client.on("message", lambda event: see("effect", call=int(event["topic"]), value=describe(event.get("data"))))
         client.on("peerUpdated", self._on_update)
+        client.on("problem", lambda event: see("problem", error=event["message"]))
         client.on("absence", lambda event: client.resume_sending())
         client.answer("echo", lambda params, peer: see("effect", call=params["call"], value=describe(params["value"])))
         if not only_answers:
