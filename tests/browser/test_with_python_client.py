@@ -11,7 +11,7 @@ from playwright.async_api import Page, expect
 from harness.browsers.browser import KEPT
 from harness.browsers.meeting_page import ROOM, Meeting
 from harness.suite.suites import for_soak
-from harness.suite.waiting import TIMEOUT_SECONDS
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client.peer_call import PeerCall
 from palaver.rtc.patterns import TestPicture, TestTone
 
@@ -116,6 +116,25 @@ async def test_meeting_page_starts_a_peer_to_peer_call_with_a_python_client_that
     video = next(track for track in calls[0].tracks if track.kind == "video")
     async with asyncio.timeout(TIMEOUT_SECONDS):
         assert width(await video.recv()) == 320
+
+
+@pytest.mark.soak
+async def test_python_client_receives_the_screen_of_a_page_beside_its_camera(meeting: Meeting) -> None:
+    anna = await meeting.join("anna", "p2p")
+    await anna.wait_until_connected(1)
+    bot = await meeting.bot("bot")
+    call = await bot.call_peer(next(iter(bot.room.peers)), [TestPicture()])
+    await call.connected()
+    await anna.click("screen")
+    await wait_until(lambda: len(call.tracks) == 4, "the screen and its audio")
+    tracks = {track.source: track for track in call.tracks}
+    async with asyncio.timeout(TIMEOUT_SECONDS):
+        assert width(await tracks["screen"].recv()) != 320
+        await tracks["screenAudio"].recv()
+        for _ in range(30):  # more than the track has queued
+            assert width(await tracks["camera"].recv()) == 320
+    await anna.wait_for_video("bot")
+    assert anna.problems == []
 
 
 async def test_python_client_that_joins_later_starts_a_peer_to_peer_call_with_the_meeting_page(

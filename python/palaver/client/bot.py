@@ -11,7 +11,7 @@ import contextlib
 from collections.abc import Callable, Mapping
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, Literal
+from typing import Any, Final, Literal, cast
 
 from aiortc import MediaStreamTrack
 from aiortc.mediastreams import MediaStreamError
@@ -198,9 +198,7 @@ class Bot:
 
     def _receive_call(self, call: PeerCall) -> None:
         def receive_track(track: MediaStreamTrack) -> None:
-            self._tasks.start(
-                self._read_track(track, call.peer, DEFAULT_SOURCES[track.kind]), f"bot: watching {call.peer}"
-            )
+            self._tasks.start(self._read_track(track, call.peer, cast(Any, track).source), f"bot: watching {call.peer}")
 
         for track in call.tracks:
             receive_track(track)

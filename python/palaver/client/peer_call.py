@@ -24,7 +24,7 @@ from palaver.rtc import CODECS, FanOut, SenderTrack, apply_description, close_co
 from palaver.rtc.connection import add_candidate, mline_of
 from palaver.rtc.timeline import Media
 from palaver.sdp import Description, NegotiatedSections, NoUsableMedia, Offer, complete_answer, reject_all
-from palaver.sdp.own_offers import complete_offer, translate_answer
+from palaver.sdp.own_offers import complete_offer, translate_answer, with_content_labels
 from palaver.sdp.text import ParsedSdp
 from palaver.timeouts import timeout_after
 
@@ -74,8 +74,9 @@ class _LocalOffer(Struct, frozen=True):
 class _PermissionGatedTrack(SenderTrack):
     """Remote track that discards frames while the sending peer is muted or lacks the grant for this source."""
 
-    def __init__(self, kind: str, may_send: Callable[[], bool]) -> None:
+    def __init__(self, kind: str, source: str, may_send: Callable[[], bool]) -> None:
         super().__init__(kind, BACKLOG[kind])
+        self.source = source
         self._may_send = may_send
 
     def push(self, frame: Media) -> bool:
@@ -258,7 +259,7 @@ class PeerCall:
             self._offer = await (self._create_further_offer() if self.is_negotiated else self._create_first_offer())
         self.generation += 1
         self._announce_state()
-        return {"sdp": self._offer.sdp, "generation": self.generation}
+        return {"sdp": with_content_labels(self._offer.sdp, self._screen_mids), "generation": self.generation}
 
     async def answer(self, sdp: str, generation: int) -> dict[str, Any]:
         """Apply an offer in place of any local one, and return the fields of an sdpAnswer. Raise SdpError, or aiortc's errors.
@@ -289,7 +290,7 @@ class PeerCall:
         self._is_bundled = bool(offer.group)
         problem = unusable and f"media sections of the peer are not received ({unusable})"
         await self._store_negotiation(negotiated, description, offer.candidate_sections, problem)
-        return {"sdp": self._local_sdp, "generation": generation}
+        return {"sdp": with_content_labels(self._local_sdp, self._screen_mids), "generation": generation}
 
     async def accept(self, sdp: str, generation: int) -> None:
         """Apply the answer to the last local offer, and ignore answers to older ones. Raise SdpError, or aiortc's errors.
@@ -431,7 +432,10 @@ class PeerCall:
                 # The call was closed while a description was being applied.
                 return
             mid = next(t.mid for t in pc.getTransceivers() if t.receiver.track is track)
-            outlet = _PermissionGatedTrack(track.kind, lambda: self._may_send(track.kind, mid in self._screen_mids))
+            source = _SOURCES[track.kind][mid in self._screen_mids]
+            outlet = _PermissionGatedTrack(
+                track.kind, source, lambda: self._may_send(track.kind, mid in self._screen_mids)
+            )
             self._incoming[track] = FanOut(track, self._media.timeline)
             self._incoming[track].forward_to(frozenset([outlet]))
             self.tracks.append(outlet)
@@ -466,7 +470,7 @@ class PeerCall:
         room, (device, screen) = self._media.client.room, _SOURCES[kind]
         shares_screen = room.may_send(self.peer, screen) and room.has_unpaused(self.peer, screen)
         if not is_screen:
-            # A peer sends its screen in the camera's section, because this client announces no support for more sections.
+            # A peer without `a=content` sends its screen in the camera's section.
             return self._is_allowed(device) or (kind == "video" and shares_screen)
         # The node reports later mutes of a peer without producers only for its camera and microphone.
         return shares_screen or (self._is_allowed(screen) and device not in room.peers[self.peer].muted)

@@ -6,11 +6,17 @@ others (see `palaver.sdp.agreement`). A further offer must keep the peer's secti
 
 from __future__ import annotations
 
+import re
+from collections.abc import Collection
+from typing import Final
+
 from msgspec.structs import replace
 
 from palaver.sdp.agreement import MediaEngineSection, NegotiatedSections, stopped_section
 from palaver.sdp.description import Description
 from palaver.sdp.text import MAX_NATIVE_SECTIONS, ParsedSdp, SdpError, sdp_text
+
+_MID_OF_MEDIA: Final = re.compile(r"^m=(?:audio|video) .*\n(?:(?!m=).*\n)*?a=mid:(\S+)", re.MULTILINE)
 
 
 def complete_offer(engine: str, previous: str, negotiated: NegotiatedSections, *, is_bundled: bool) -> str:
@@ -23,6 +29,15 @@ def complete_offer(engine: str, previous: str, negotiated: NegotiatedSections, *
         mids = dict.fromkeys([negotiated.tag, *(mid for mid, section in sections.items() if not section.is_stopped)])
         session.append(f"a=group:BUNDLE {' '.join(mids)}")
     return sdp_text(session, [section.text for section in sections.values()])
+
+
+def with_content_labels(sdp: str, screen_mids: Collection[str]) -> str:
+    """Return a local description with `a=content` (RFC 4796), without which a page sends its screen in place of its camera."""
+
+    def add_label(match: re.Match[str]) -> str:
+        return f"{match[0]}\r\na=content:{'slides' if match[1] in screen_mids else 'main'}"
+
+    return _MID_OF_MEDIA.sub(add_label, sdp)
 
 
 def translate_answer(answer: str, offer: str, engine: str) -> tuple[Description, NegotiatedSections]:
