@@ -20,6 +20,7 @@ from harness.releases.earlier_release import RELEASE_0_8, extract, missing_histo
 
 pytestmark = [needs_node, pytest.mark.slow, pytest.mark.untimed]
 CI_SEEDS = range(2 * len(FAULTS))
+SOAK_SEEDS = range(CI_SEEDS.stop, CI_SEEDS.stop + 80)
 
 
 @pytest.fixture(scope="module")
@@ -42,12 +43,23 @@ def processes_of_0_8(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Proce
         yield started
 
 
-def assert_laws(processes: Processes, seeds: range, languages: Sequence[Language]) -> None:
+def assert_laws(processes: Processes, seeds: Sequence[int], languages: Sequence[Language]) -> None:
     for seed in seeds:
         entries = record_history(scenario := scenario_of(seed, languages), processes)
         if violations := judge(entries):
             print(scenario, *trace(entries), sep="\n")
             pytest.fail(f"seed {seed} with {' and '.join(languages)}: {violations[:5]}")
+
+
+@pytest.mark.parametrize("seed", CI_SEEDS)
+def test_both_clients_keep_their_laws_in_one_room(processes: Processes, seed: int) -> None:
+    assert_laws(processes, [seed], LANGUAGES)
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("languages", [LANGUAGES, ["typescript"], ["python"]], ids="+".join)
+def test_the_clients_keep_their_laws_with_further_seeds(processes: Processes, languages: Sequence[Language]) -> None:
+    assert_laws(processes, SOAK_SEEDS, languages)
 
 
 def test_the_seeds_of_ci_cover_every_fault_and_entrance() -> None:

@@ -56,6 +56,11 @@ def _explain(error: BaseException) -> str:
     return f"{type(error).__name__}: {error}"
 
 
+def _see_effect(**details: Any) -> None:
+    """Record an event in the next turn of the event loop, in which the handler of an `ask` that arrived now would start."""
+    asyncio.get_running_loop().call_soon(partial(see, "effect", **details))
+
+
 class Device(MediaStreamTrack):
     """Camera or microphone that returns one frame for each `flash`."""
 
@@ -80,7 +85,7 @@ class Robot:
         client = self._client = connect(url, token, chance=random.Random(random.random()))
         client.on("resumed", lambda event: self._see_seat("resumed"))
         client.on("rejoined", lambda event: self._see_seat("joined"))
-        client.on("message", lambda event: see("effect", call=int(event["topic"]), value=describe(event.get("data"))))
+        client.on("message", lambda event: _see_effect(call=int(event["topic"]), value=describe(event.get("data"))))
         client.on("peerUpdated", self._on_update)
         client.on("problem", lambda event: see("problem", error=event["message"]))
         client.on("absence", lambda event: client.resume_sending())
@@ -138,7 +143,7 @@ class Robot:
 
     def _on_update(self, event: Event) -> None:
         if step := event.get("attributes", {}).get("step"):
-            see("effect", call=int(step))
+            _see_effect(call=int(step))
 
     def _send(self, call: int, value: Any, send: Callable[[Any], Awaitable[Any]]) -> None:
         see("sent", call=call, value=describe(value))

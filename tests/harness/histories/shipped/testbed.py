@@ -38,6 +38,7 @@ from palaver.node import wiring
 from palaver.protocol.close_codes import CLOSING_METHOD, RESET_METHOD, CloseCode
 from palaver.settings import Settings
 from palaver.settings.groups import SILENT_PINGS
+from palaver.signaling.plane import NodePressure
 
 ROOT: Final = Path(__file__).parents[4]
 HEALTH_CHECK_SECONDS: Final = 3.0
@@ -287,7 +288,7 @@ class Testbed:
         """Time at which each person has received the last event."""
         self._silent_since: dict[str, float] = {}
         for name in names:
-            self._announce_url(name)
+            self._configure(name)
         self.clock.run(1.0)
         self._began = self.clock.now
         self._runtimes = {
@@ -390,7 +391,7 @@ class Testbed:
         self.draining.discard(name)
         self._silent_since.pop(name, None)
         self.cluster.start(name)
-        self._announce_url(name)
+        self._configure(name)
 
     async def wait_for_replica(self) -> None:
         """Wait until all nodes are linked and the room has one owner and a replica, as an operator does before a restart."""
@@ -407,8 +408,9 @@ class Testbed:
             await self.sleep(0.1)
         await self.sleep(0.1)
 
-    def _announce_url(self, name: str) -> None:
+    def _configure(self, name: str) -> None:
         self.cluster.nodes[name].router.roster.set_status(client_url=self.url_of(name))
+        self.cluster.nodes[name].pressure = NodePressure()  # so that ticks send keepalives and new URLs
 
     def _send(self, person: str, *message: Any) -> None:
         self._runtimes[self.scenario.people[person]].send(*message)
