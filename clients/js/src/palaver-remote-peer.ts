@@ -191,11 +191,11 @@ export class RemotePeer {
     });
   }
 
-  /** Repeat an open offer, which the peer has missed. Without one, the peer is about to offer, or the node has lost a description. */
+  /** Repeat an open offer, which the peer has missed. Without one, the peer is about to offer, unless the node only suspects a loss. */
   onRestart(restart: TransportRestart): void {
     this.#handle(restart, async () => {
       if (this.connection?.isOffering) await this.#offer();
-      else this.#owesOffer = true;
+      else if (restart.reason !== "lost" || !this.connection?.isAnswered) this.#owesOffer = true;
     });
   }
 

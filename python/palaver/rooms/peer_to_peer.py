@@ -402,8 +402,9 @@ class PeerNegotiation:
 
     def _ask_to_repeat(self, connection: PeerConnection, offerer: str) -> None:
         connection.asked_to_repeat = connection.generation
-        answerer = connection.other_than(offerer)
-        self._room.notify(TransportRestart(answerer, connection.key[0], connection.generation + 1, "lost"), to=offerer)
+        reason = "grants" if connection.reopening else "lost"  # a peer knows nothing of the node's offer on its behalf
+        request = TransportRestart(connection.other_than(offerer), connection.key[0], connection.generation + 1, reason)
+        self._room.notify(request, to=offerer)
 
     def _with_current_mutes(self, event: NegotiationEvent) -> NegotiationEvent:
         """Return an event that does not undo the mutes of the snapshot before it."""

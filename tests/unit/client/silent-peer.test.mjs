@@ -41,3 +41,10 @@ for (const counter of ["bytesReceived", "responsesReceived", undefined])
     await pass(20);
     assert.equal(connections.length, 1);
   });
+
+test("a working connection is not negotiated again because the node suspects a lost answer", async (context) => {
+  const { offerTimes, emit, pass } = await connectedCall(context);
+  await emit("transportRestart", { from: "ben", transport: "p2p", generation: 2, reason: "lost" });
+  await pass(20, "bytesReceived");
+  assert.deepEqual(offerTimes(), [0]);
+});

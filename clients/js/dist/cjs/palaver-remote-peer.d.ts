@@ -43,7 +43,7 @@ export declare class RemotePeer {
     onOffer(offer: TransportOffer): void;
     onAnswer(answer: TransportAnswer): void;
     onCandidates(ice: TransportIce): void;
-    /** Repeat an open offer, which the peer has missed. Without one, the peer is about to offer, or the node has lost a description. */
+    /** Repeat an open offer, which the peer has missed. Without one, the peer is about to offer, unless the node only suspects a loss. */
     onRestart(restart: TransportRestart): void;
     onRejected(rejected: TransportRejected): void;
 }

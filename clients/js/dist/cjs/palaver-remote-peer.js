@@ -136,7 +136,7 @@ class RemotePeer {
         this.#handle(restart, async () => {
             if (this.connection?.isOffering)
                 await this.#offer();
-            else
+            else if (restart.reason !== "lost" || !this.connection?.isAnswered)
                 this.#owesOffer = true;
         });
     }

@@ -168,12 +168,12 @@ export class RemotePeer {
                 await this.connection?.addCandidates(ice.candidates ?? []);
         });
     }
-    /** Repeat an open offer, which the peer has missed. Without one, the peer is about to offer, or the node has lost a description. */
+    /** Repeat an open offer, which the peer has missed. Without one, the peer is about to offer, unless the node only suspects a loss. */
     onRestart(restart) {
         this.#handle(restart, async () => {
             if (this.connection?.isOffering)
                 await this.#offer();
-            else
+            else if (restart.reason !== "lost" || !this.connection?.isAnswered)
                 this.#owesOffer = true;
         });
     }
