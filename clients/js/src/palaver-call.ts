@@ -555,7 +555,10 @@ export class Call extends Emitter<CallEvents> {
 
   /** Add listeners to the client, and remove them when the call closes. */
   listen(listeners: { [Name in keyof ClientEvents]?: (params: ClientEvents[Name]) => void }): void {
-    for (const [type, listener] of Object.entries(listeners)) this.#cleanups.push(this.client.on(type as string, listener));
+    for (const [type, listener] of Object.entries(listeners)) {
+      // An earlier listener of the same event may have closed the call.
+      this.#cleanups.push(this.client.on(type as string, (params) => this.closed || listener(params)));
+    }
   }
 
   /** Announce a local track as a producer in the room. If the node refuses, the track is removed from the call. */

@@ -56,6 +56,8 @@ export class RemotePeer {
   #isClosed = false;
   /** Whether this side has to offer, unless the peer does so first. */
   #owesOffer = false;
+  /** Whether the peer has rejected the latest description, and so may lack sections that this side has. */
+  #isRejected = false;
   /** Whether this side has made the latest offer. */
   #isOfferer = false;
   /** Whether the peer supports BUNDLE, as far as this side knows. */
@@ -201,7 +203,10 @@ export class RemotePeer {
 
   onRejected(rejected: TransportRejected): void {
     this.#handle(rejected, async () => {
-      if (rejected.generation >= this.#firstGeneration) this.#abandon();
+      if (rejected.generation >= this.#firstGeneration) {
+        this.#isRejected = true;
+        this.#abandon();
+      }
       this.#report("sdp_rejected", `${this.#name} cannot use the description of this side: ${rejected.message}`);
     });
   }
@@ -257,7 +262,8 @@ export class RemotePeer {
   /** Offer sections for the local tracks that have none, such as a shared screen. An open offer has to be answered first. */
   async #offerMissing(): Promise<void> {
     const { connection } = this;
-    if (!connection || connection.isOffering || !connection.addSections([...this.call.local.keys()])) return;
+    if (!connection || connection.isOffering) return;
+    if (!connection.addSections([...this.call.local.keys()]) && !this.#isRejected) return;
     this.assignTracks();
     await this.#offer();
   }
@@ -406,7 +412,8 @@ export class RemotePeer {
   }
 
   #onNegotiated(): void {
-    [this.#hasNegotiated, this.#owesOffer, this.#hasOfferFailed, this.#failedOffers] = [true, false, false, 0];
+    [this.#hasNegotiated, this.#failedOffers] = [true, 0];
+    this.#owesOffer = this.#hasOfferFailed = this.#isRejected = false;
     if (this.connection?.isConnected) this.#problems.clear();
     this.#clearDeadline();
   }

@@ -211,3 +211,22 @@ test("a snapshot brings a moderator's mute and its end", async (context) => {
   }
   assert.deepEqual(sent, [null, null, camera]);
 });
+
+test("a section whose answer was rejected is offered when a track needs it", async (context) => {
+  const { connect, emit, pass, publish, offerTimes } = await startCall(context);
+  await connect();
+  await emit("transportOffer", { sdp: sdpOf(WITH_SCREEN), generation: 2 });
+  await emit("transportRejected", { generation: 2, message: "no such codec" });
+  await pass(100);
+  await publish({ screen: track("video") });
+  assert.deepEqual(offerTimes(), [0, 100]);
+});
+
+test("a call that is closed because of a snapshot offers nothing to the peers of that snapshot", async (context) => {
+  const { client, call, emit, pass, offerTimes } = await startCall(context);
+  call.on("problem", () => call.close());
+  client.room.call = "node";
+  await emit("snapshot", { fresh: true });
+  await pass(10);
+  assert.deepEqual([offerTimes(), call.connections], [[0], []]);
+});

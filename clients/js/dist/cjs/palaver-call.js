@@ -395,8 +395,9 @@ class Call extends palaver_emitter_js_1.Emitter {
         this.#localChanged();
     }
     listen(listeners) {
-        for (const [type, listener] of Object.entries(listeners))
-            this.#cleanups.push(this.client.on(type, listener));
+        for (const [type, listener] of Object.entries(listeners)) {
+            this.#cleanups.push(this.client.on(type, (params) => this.closed || listener(params)));
+        }
     }
     async produce(local, params) {
         if (this.closed)

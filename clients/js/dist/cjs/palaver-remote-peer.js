@@ -26,6 +26,7 @@ class RemotePeer {
     #deadline;
     #isClosed = false;
     #owesOffer = false;
+    #isRejected = false;
     #isOfferer = false;
     #isBundled = true;
     #supportsScreens = false;
@@ -142,8 +143,10 @@ class RemotePeer {
     }
     onRejected(rejected) {
         this.#handle(rejected, async () => {
-            if (rejected.generation >= this.#firstGeneration)
+            if (rejected.generation >= this.#firstGeneration) {
+                this.#isRejected = true;
                 this.#abandon();
+            }
             this.#report("sdp_rejected", `${this.#name} cannot use the description of this side: ${rejected.message}`);
         });
     }
@@ -187,7 +190,9 @@ class RemotePeer {
     }
     async #offerMissing() {
         const { connection } = this;
-        if (!connection || connection.isOffering || !connection.addSections([...this.call.local.keys()]))
+        if (!connection || connection.isOffering)
+            return;
+        if (!connection.addSections([...this.call.local.keys()]) && !this.#isRejected)
             return;
         this.assignTracks();
         await this.#offer();
@@ -337,7 +342,8 @@ class RemotePeer {
             this.#reportError(error);
     }
     #onNegotiated() {
-        [this.#hasNegotiated, this.#owesOffer, this.#hasOfferFailed, this.#failedOffers] = [true, false, false, 0];
+        [this.#hasNegotiated, this.#failedOffers] = [true, 0];
+        this.#owesOffer = this.#hasOfferFailed = this.#isRejected = false;
         if (this.connection?.isConnected)
             this.#problems.clear();
         this.#clearDeadline();

@@ -463,8 +463,10 @@ export class Call extends Emitter {
     }
     /** Add listeners to the client, and remove them when the call closes. */
     listen(listeners) {
-        for (const [type, listener] of Object.entries(listeners))
-            this.#cleanups.push(this.client.on(type, listener));
+        for (const [type, listener] of Object.entries(listeners)) {
+            // An earlier listener of the same event may have closed the call.
+            this.#cleanups.push(this.client.on(type, (params) => this.closed || listener(params)));
+        }
     }
     /** Announce a local track as a producer in the room. If the node refuses, the track is removed from the call. */
     async produce(local, params) {

@@ -39,6 +39,8 @@ export class RemotePeer {
     #isClosed = false;
     /** Whether this side has to offer, unless the peer does so first. */
     #owesOffer = false;
+    /** Whether the peer has rejected the latest description, and so may lack sections that this side has. */
+    #isRejected = false;
     /** Whether this side has made the latest offer. */
     #isOfferer = false;
     /** Whether the peer supports BUNDLE, as far as this side knows. */
@@ -179,8 +181,10 @@ export class RemotePeer {
     }
     onRejected(rejected) {
         this.#handle(rejected, async () => {
-            if (rejected.generation >= this.#firstGeneration)
+            if (rejected.generation >= this.#firstGeneration) {
+                this.#isRejected = true;
                 this.#abandon();
+            }
             this.#report("sdp_rejected", `${this.#name} cannot use the description of this side: ${rejected.message}`);
         });
     }
@@ -230,7 +234,9 @@ export class RemotePeer {
     /** Offer sections for the local tracks that have none, such as a shared screen. An open offer has to be answered first. */
     async #offerMissing() {
         const { connection } = this;
-        if (!connection || connection.isOffering || !connection.addSections([...this.call.local.keys()]))
+        if (!connection || connection.isOffering)
+            return;
+        if (!connection.addSections([...this.call.local.keys()]) && !this.#isRejected)
             return;
         this.assignTracks();
         await this.#offer();
@@ -394,7 +400,8 @@ export class RemotePeer {
             this.#reportError(error);
     }
     #onNegotiated() {
-        [this.#hasNegotiated, this.#owesOffer, this.#hasOfferFailed, this.#failedOffers] = [true, false, false, 0];
+        [this.#hasNegotiated, this.#failedOffers] = [true, 0];
+        this.#owesOffer = this.#hasOfferFailed = this.#isRejected = false;
         if (this.connection?.isConnected)
             this.#problems.clear();
         this.#clearDeadline();
