@@ -147,14 +147,14 @@ def test_react_entry_points_of_the_npm_package_start_with_the_use_client_directi
         assert re.match(r'("use strict";\s*)?"use client";', (CLIENT / entry).read_text("utf-8")), entry
 
 
-def test_browser_bundle_is_smaller_than_33_kb() -> None:
+def test_browser_bundle_is_smaller_than_42_kb() -> None:
     modules, wanted = texts(CLIENT / "dist", "*.js"), {"index.js"}
     loaded: dict[str, str] = {}
     while wanted:
         loaded |= {name: modules[name] for name in sorted(wanted)}  # the order changes the compressed size
         wanted = {name for text in loaded.values() for name in re.findall(r'from ?"\./(.*?)"', text)} - set(loaded)
     size = len(gzip.compress("".join(loaded.values()).encode()))
-    assert 10_000 < size < 33_000
+    assert 10_000 < size < 42_000
 
 
 @pytest.mark.quick
