@@ -33,7 +33,7 @@ GRACE_EXTENSION_SECONDS = 60.0
 LAST_CHANCE_SECONDS = 1.9
 """Time before the end of the grace period at which an unanswered attempt at the lost URL starts for the last time, in seconds."""
 ENDING_SECONDS = 3.0
-"""Last part of the grace period, in seconds. Attempts are twice as frequent then, which leaves time for the resumes of a crowd."""
+"""Last part of the grace period, in seconds. Attempts are twice as frequent then, which leaves time for a crowd to resume."""
 KNOCK_SECONDS = 0.9
 """Interval at which a guest asks to be admitted to a locked room, in seconds."""
 RETRY_SECONDS = 3.0
