@@ -17,7 +17,7 @@ const REDIAL_MS = 2000;
 const SEAT_RETRY_MS = 1000;
 /** Time by which a takeover or an overload can prolong a grace period, in ms. */
 const GRACE_EXTENSION_MS = 60_000;
-/** Time before the end of the grace period at which an unanswered attempt at the lost address starts for the last time, in ms. */
+/** Time before the end of the grace period at which an unanswered attempt at the lost address starts again, in ms. */
 const LAST_CHANCE_MS = 1900;
 /** Last part of the grace period, in ms. Attempts are twice as frequent then, which leaves time for the resumes of a crowd. */
 const ENDING_MS = 3000;
@@ -142,12 +142,11 @@ export class Reconnector {
 
   /**
    * Return the timeout of an attempt. A handshake that a failed proxy has swallowed looks like one in a busy node's queue, so only the
-   * lost address gets new ones: halfway to the last chance of a resume, and at that chance.
+   * lost address gets a new one, once, while there is still time to resume.
    */
   #timeoutMs(url: string): number {
     const restMs = this.#graceMs - LAST_CHANCE_MS;
-    if (url !== this.#lostUrl || !(restMs > REDIAL_MS)) return RECONNECT_MS;
-    return Math.min(restMs > 3 * REDIAL_MS ? restMs / 2 : restMs, RECONNECT_MS);
+    return url === this.#lostUrl && restMs > REDIAL_MS ? Math.min(restMs, RECONNECT_MS) : RECONNECT_MS;
   }
 
   #nextBackoffMs(): number {

@@ -31,7 +31,7 @@ SEAT_RETRY_SECONDS = 1.0
 GRACE_EXTENSION_SECONDS = 60.0
 """Time by which a takeover or an overload can prolong a grace period, in seconds."""
 LAST_CHANCE_SECONDS = 1.9
-"""Time before the end of the grace period at which an unanswered attempt at the lost URL starts for the last time, in seconds."""
+"""Time before the end of the grace period at which an unanswered attempt at the lost URL starts again, in seconds."""
 ENDING_SECONDS = 3.0
 """Last part of the grace period, in seconds. Attempts are twice as frequent then, which leaves time for a crowd to resume."""
 KNOCK_SECONDS = 0.9
@@ -139,13 +139,11 @@ class Reconnector:
     def _timeout(self, url: str) -> float | None:
         """Return the timeout of an attempt, in seconds, or None for that of `connect`.
 
-        A handshake that a failed proxy has swallowed looks like one in a busy node's queue, so only the lost URL gets new ones:
-        halfway to the last chance of a resume, and at that chance.
+        A handshake that a failed proxy has swallowed looks like one in a busy node's queue, so only the lost URL gets a new one,
+        once, while there is still time to resume.
         """
         rest = self._grace_seconds - LAST_CHANCE_SECONDS
-        if url != self._lost_url or rest <= REDIAL_SECONDS:
-            return None
-        return rest / 2 if rest > 3 * REDIAL_SECONDS else rest
+        return rest if url == self._lost_url and rest > REDIAL_SECONDS else None
 
     async def open(self, cause: ClientError, get_token: Callable[[], Awaitable[str]]) -> SessionSocket:
         """Get a token, and return a socket to the first node that answers. `cause` is the previous error. Raise ClientError."""

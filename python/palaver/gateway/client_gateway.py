@@ -29,7 +29,7 @@ from palaver.gateway.refusal import HttpRefusal
 from palaver.gateway.socket_intake import SocketIntake
 from palaver.gateway.socket_transport import new_transport
 from palaver.gateway.tls import GatewayTls, TlsState
-from palaver.gateway.upgrade import PendingUpgrade, Steering, capacity_refusal
+from palaver.gateway.upgrade import PendingUpgrade, Steering, capacity_refusal, is_abandoned_upgrade
 from palaver.native import SocketPoller, TlsHandshake
 from palaver.net.acceptor import AcceptBatch, Acceptor
 from palaver.net.listening import Address, explain_bind_error, open_listener
@@ -532,7 +532,10 @@ class ClientGateway:
         if self._steering is not None and room is not None and (handshake is None or self._steers_tls):
             steer = partial(self._steering, room)
         upgrade = PendingUpgrade(self.table, self._policy, self._connected, peer)
-        upgrade.open_kept(descriptor, deadline, self._tls, handshake, steer)
+        if self._tls is None and self._acceptor.pace.is_behind and is_abandoned_upgrade(descriptor):
+            upgrade.drop_kept(descriptor, deadline)
+        else:
+            upgrade.open_kept(descriptor, deadline, self._tls, handshake, steer)
 
     def _accepted(self, client: socket.socket, address: Address) -> None:
         peer = address[0]

@@ -38,6 +38,7 @@ from palaver.gateway.socket_transport import SocketTransport, is_session_resumed
 from palaver.gateway.tls import GatewayTls, TlsOrigin, TlsState, tls_error
 from palaver.native import room_hint
 from palaver.net.acceptor import RESERVED_DESCRIPTORS, accepted_socket, lowest_reserved_descriptor, open_transport
+from palaver.net.platform import has_peer_closed
 
 _NO_RESPONSE: Final = 0
 _PEEK: Final = int(socket.MSG_PEEK | socket.MSG_DONTWAIT)
@@ -119,6 +120,12 @@ class PendingUpgrade(asyncio.BufferedProtocol):
         """Continue with a socket that the SocketIntake has admitted, unless `steer`, which has its room bound, takes it."""
         self._table.add_half_open(self, deadline)
         self._start(descriptor, tls, state, steer)
+
+    def drop_kept(self, descriptor: int, deadline: float) -> None:
+        """Close a socket that the SocketIntake has admitted, and stop counting it as half-open."""
+        self._table.add_half_open(self, deadline)
+        os.close(descriptor)
+        self.clean_up()
 
     def _start(
         self, descriptor: int, tls: GatewayTls | None, state: TlsOrigin | None = None, steer: Steering | None = None
@@ -398,6 +405,19 @@ def _peek_hello(client: socket.socket) -> bytes:
         return client.recv(MAX_HELLO_BYTES, _PEEK)
     except OSError:  # the transport will find the connection closed
         return b""
+
+
+def is_abandoned_upgrade(descriptor: int) -> bool:
+    """Return whether a plain socket has asked for a WebSocket and then closed. Other HTTP clients may still read a response."""
+    if not has_peer_closed(descriptor):
+        return False
+    client = socket.socket(fileno=descriptor)
+    try:
+        return b"\r\nsec-websocket-key:" in client.recv(MAX_HEAD_BYTES, _PEEK).lower()
+    except OSError:
+        return True
+    finally:
+        client.detach()
 
 
 def record_limit(table: ConnectionTable, peer: str, kind: str, advice: str) -> None:

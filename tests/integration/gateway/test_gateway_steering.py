@@ -166,6 +166,16 @@ async def test_tls_clients_that_have_given_up_in_the_backlog_get_no_handshake(tm
             assert (first.counters.refused[0], first.counters.half_open) == (FIRST_ACCEPTS_PER_TURN, 0)
 
 
+async def test_plain_clients_that_have_given_up_in_the_backlog_get_no_websocket() -> None:
+    async with two_workers() as workers:
+        first = workers.gateways[0]
+        for _ in range(5 * FIRST_ACCEPTS_PER_TURN):
+            with socket.create_connection(first.address) as client:
+                client.sendall(request("/v1"))
+        async with RawWebSocket.open(first, request("/v1")):
+            assert (first.counters.connections_total, first.counters.half_open) == (FIRST_ACCEPTS_PER_TURN + 1, 0)
+
+
 async def test_socket_counts_as_a_pending_handshake_until_it_is_passed_to_the_worker_that_owns_its_room() -> None:
     async with two_workers(max_half_open=1) as workers:
         first = workers.gateways[0]

@@ -262,13 +262,13 @@ for (const [name, begin] of Object.entries(OUTAGES))
       assert.ok(world.isBack());
     });
 
-test("a handshake that a proxy has swallowed is repeated twice before the grace period ends", async (t) => {
+test("a handshake that a proxy has swallowed is repeated once before the grace period ends", async (t) => {
   const { sockets, handshakeMs, pass, isBack } = await unlucky(t);
   handshakeMs[A] = Infinity;
   await pass(8000);
   handshakeMs[A] = 0;
   await pass(1000, isBack);
-  assert.deepEqual([isBack(), sockets.length], [true, 4]);
+  assert.deepEqual([isBack(), sockets.length], [true, 3]);
 });
 
 test("a client backs off once its seat is gone", async (t) => {

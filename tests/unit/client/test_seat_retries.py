@@ -88,8 +88,8 @@ def test_client_backs_off_after_the_longest_grace_period() -> None:
     assert sum(time > 97 for time in run({HOME: ConnectionLost(1006)}, 127)) == 3
 
 
-def test_handshake_that_a_proxy_has_swallowed_is_repeated_twice_before_the_grace_period_ends() -> None:
-    assert [*map(math.floor, run({HOME: None}, 25))] == [0, 4, 8]
+def test_handshake_that_a_proxy_has_swallowed_is_repeated_once_before_the_grace_period_ends() -> None:
+    assert [*map(math.floor, run({HOME: None}, 25))] == [0, 8]
 
 
 async def test_only_a_rate_limit_delays_a_resume_on_its_socket_for_long() -> None:

@@ -96,9 +96,7 @@ class Reconnector {
     }
     #timeoutMs(url) {
         const restMs = this.#graceMs - LAST_CHANCE_MS;
-        if (url !== this.#lostUrl || !(restMs > REDIAL_MS))
-            return palaver_happy_eyeballs_js_1.RECONNECT_MS;
-        return Math.min(restMs > 3 * REDIAL_MS ? restMs / 2 : restMs, palaver_happy_eyeballs_js_1.RECONNECT_MS);
+        return url === this.#lostUrl && restMs > REDIAL_MS ? Math.min(restMs, palaver_happy_eyeballs_js_1.RECONNECT_MS) : palaver_happy_eyeballs_js_1.RECONNECT_MS;
     }
     #nextBackoffMs() {
         const longest = this.#round ? Math.min(BACKOFF_LIMIT_MS, BACKOFF_MS * 2 ** (this.#round - 1)) : INITIAL_JITTER_MS;
