@@ -34,6 +34,7 @@ from harness.histories.shipped.media_network import MediaNetwork
 from harness.histories.simulated_histories import HistoryCluster, Outcome
 from harness.processes.settings import node_settings
 from harness.simulation.nodes import ClusterClient, Node
+from palaver.links.port import NodeIncarnation
 from palaver.node import wiring
 from palaver.protocol.close_codes import CLOSING_METHOD, RESET_METHOD, CloseCode
 from palaver.settings import Settings
@@ -114,6 +115,17 @@ class Runtime:
 
     def _send_to_socket(self, id: int, name: str, *arguments: Any) -> None:
         self.send(name, id, *arguments)
+
+
+class WorkerNode(Node):
+    def _hand_over(self, owner: NodeIncarnation, *arguments: Any) -> bool:
+        """Keep a socket whose owner is frozen. Real workers take such a socket back from the owner's queue."""
+        is_running = any(node.member == owner and node.runs for node in self._stage.nodes.values())
+        return is_running and super()._hand_over(owner, *arguments)
+
+
+class GatewayCluster(HistoryCluster):
+    node_class = WorkerNode
 
 
 class Connection(ClusterClient):
@@ -271,7 +283,7 @@ class Testbed:
         self.rng = random.Random(f"testbed {scenario.seed}")
         names = [*"abc"[: scenario.nodes]]
         settings = node_settings(cluster={"link_timeout_seconds": Settings().cluster.link_timeout_seconds})
-        self.cluster = HistoryCluster(
+        self.cluster = GatewayCluster(
             names, (*names,) if scenario.entrance == "workers" else (), scenario.seed, settings
         )
         self.clock = self.cluster.clock
