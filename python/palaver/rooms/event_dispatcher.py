@@ -17,6 +17,7 @@ from palaver.rooms.observer import API_CALLER, EXTERNAL_ACTOR
 from palaver.rooms.participant import Participant
 from palaver.rooms.rights import is_dependent
 from palaver.rooms.session import LogEntry, RoomLog, SignalingSession
+from palaver.rooms.term_history import renumber
 from palaver.settings import LimitSettings
 
 if TYPE_CHECKING:
@@ -468,11 +469,13 @@ class RoomChat:
 
     def _logged_with_seqs(self, to: Participant | None) -> list[tuple[int, Message]]:
         """Return `seq` and message of the logged messages, oldest first. With `to`, only those sent to that participant."""
-        room, since = self._room, 0 if to is None else to.session.joined_seq
+        room, log = self._room, self._room.log
+        # A takeover logs the events from before the join again, under higher numbers.
+        count = len(log) if to is None else log.count_after(renumber(room.term_history, to.session.joined_seq))
         return [
             (entry.seq, message)
-            for entry in room.log.newest(len(room.log))
-            if type(entry) is LogEntry and entry.kind is Message and entry.seq > since
+            for entry in log.newest(min(len(log), max(0, count)))
+            if type(entry) is LogEntry and entry.kind is Message
             if to is None or room.dispatcher.is_visible(entry, to)
             if not room.chat_rules.is_deleted(message := message_of(entry))
         ]

@@ -73,6 +73,23 @@ def test_unanswered_requests_are_retried_at_the_new_owner_and_announced_once() -
     assert len(late.result(joining)["peers"]) == 4
 
 
+@pytest.mark.parametrize("first", FAULTS)
+def test_snapshot_after_takeovers_has_no_message_from_before_the_join(first: str) -> None:
+    takeover = Takeover(first)
+    cluster, speaker = takeover.cluster, takeover.away[0]
+    speaker.call("sendMessage", topic="chat", data="before")
+    newcomer = takeover.enter(speaker.node.name, "newcomer")
+    speaker.call("sendMessage", topic="chat", data="after")
+    newcomer.lose()
+    for fault in first, "lost with its machine":
+        cluster.advance(0.5)
+        takeover.owner, takeover.fault = cluster.owner(), FAULTS[fault]
+        takeover.cause_failure()
+        takeover.settle()
+    returning = cluster.connect_at(cluster.owner(), bearer=cluster.token("newcomer"))
+    assert [message["data"] for message in returning.resume(newcomer)["messages"]] == ["after"]
+
+
 def test_retained_messages_survive_a_takeover(takeover: Takeover) -> None:
     alice = takeover.away[0]
     for number in range(102):
