@@ -39,7 +39,7 @@ export class Stage {
     const onStage = isWebinar(this.call.client) ? participants.filter(({ role }) => role !== "observer") : participants;
     const cameras = (onStage.length > 0 ? onStage : participants).flatMap(splitByCamera);
     this.#tiles.draw(cameras, (tile, who) => {
-      const isFaded = !who.isYou && (who.suspended || isBroken(who));
+      const isFaded = !who.isYou && (isAway(who, this.call.kind) || isBroken(who));
       if (tile.draw(who, noteOf(who, this.call.kind), isFaded)) this.#playVideo(tile.video);
     });
     const sharing = participants.filter(({ isYou, on, call }) => !isYou && on.screen && call === this.call.kind);
@@ -116,6 +116,8 @@ export class Stage {
 
 /** @param {Participant} who */
 const isBroken = ({ connection }) => connection === "failed" || connection === "disconnected";
+/** Return whether a participant's media may have stopped with the socket. @param {Participant} who @param {string} call kind of your call */
+const isAway = ({ suspended, connection }, call) => suspended && !(call === "p2p" && connection === "connected");
 
 /** @param {Participant} who @param {string} call kind of your call */
 function noteOf(who, call) {

@@ -33,7 +33,7 @@ export class AbsentPeers {
   /** Keep the peers for whom `isConnected` is true. Return a function that ends this. */
   keep(isConnected: (peer: string) => boolean): () => void {
     this.#isConnected = isConnected;
-    const timer = setInterval(() => this.#check().catch(() => {}), KEEP_MS); // the next check repeats a failed request
+    const timer = setInterval(() => (this.#expire(), this.report()), KEEP_MS);
     return () => {
       clearInterval(timer);
       if (this.#isConnected !== isConnected) return;
@@ -47,13 +47,21 @@ export class AbsentPeers {
     for (const peer of this.room.seatless) if (peer.identity === identity) this.#release(peer, "timeout");
   }
 
-  async #check(): Promise<void> {
+  /** Tell the node of the absent peers. Must be called after each join, so that a kick finds them at once. */
+  report(): void {
+    if (this.host.isJoined()) this.#askNode().catch(() => {}); // the next report repeats a failed request
+  }
+
+  #expire(): void {
     const { room, host } = this;
     for (const peer of room.seatless) {
       peer.seatlessMs = (peer.seatlessMs ?? 0) + (host.isJoined() ? KEEP_MS : 0);
       if (peer.seatlessMs > SEATLESS_MS || !room.mayStay(peer.id)) this.#release(peer, "timeout");
     }
-    if (!host.isJoined()) return;
+  }
+
+  async #askNode(): Promise<void> {
+    const { room, host } = this;
     const absent = [...room.peers.values()].filter(({ peer, suspended }) => suspended && this.#isConnected?.(peer)).slice(0, MAX_PEERS);
     const peers = absent.map(({ peer, identity, joinedAt = 0 }) => ({ peer, identity, joinedAt }));
     const { kept } = peers.length > 0 ? await host.keepPeers({ peers }, KEEP_MS) : { kept: {} as KeepPeersResult["kept"] };

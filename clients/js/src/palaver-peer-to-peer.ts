@@ -25,6 +25,7 @@ export class PeerToPeerCall extends Call {
   /** Number of times in a row that a local track could not be announced. */
   #failedAnnouncements = 0;
   #announceTimer: ReturnType<typeof setTimeout> | undefined;
+  #stopKeepingPeers = () => {};
 
   override get connections(): RTCPeerConnection[] {
     return [...this.#peers.values()].flatMap(({ connection }) => connection?.pc ?? []);
@@ -50,6 +51,7 @@ export class PeerToPeerCall extends Call {
   /** Connect to all other participants, current and future. */
   start(_options?: ReceiveOptions): void {
     this.watchMedia();
+    this.#stopKeepingPeers = this.client.keepPeers((peer) => this.#peers.get(peer)?.isConnected === true);
     this.listen({
       snapshot: ({ fresh }) => {
         this.#speakerLevels.stop(); // the node names the current speakers again
@@ -61,14 +63,14 @@ export class PeerToPeerCall extends Call {
         this.#remotePeer(peer).connectAfter(this.client.you?.unlisted ? 0 : NEWCOMER_MS);
       },
       peerLeft: ({ peer }) => {
-        this.#remove(peer);
+        this.#followIdentity(peer);
         this.checkBlocked();
       },
       youRole: () => {
         for (const remote of this.#peers.values()) if (!remote.connection) remote.connect();
       },
       changed: () => this.#update(),
-      state: () => this.#update(),
+      state: ({ state }) => (state === "closed" ? this.#hangUp() : this.#update()),
       producerClosed: ({ id }) => this.closedByOther(id),
       activeSpeakers: (speakers) => this.#speakerLevels.follow(speakers),
       transportOffer: (offer) => {
@@ -91,14 +93,9 @@ export class PeerToPeerCall extends Call {
   override async publish(tracks: Tracks): Promise<void> {
     this.take(tracks);
     clearTimeout(this.#announceTimer);
-    for (const local of [...this.local.values()]) {
-      if (local.producer) continue;
-      try {
-        await this.produce(local, { transport: P2P, label: P2P });
-      } catch (error) {
-        this.problem(error);
-      }
-    }
+    // All at once, because a track without a producer is taken off its connections.
+    const unannounced = [...this.local.values()].filter(({ producer }) => !producer);
+    await Promise.all(unannounced.map((local) => this.produce(local, { transport: P2P, label: P2P }).catch((error) => this.problem(error))));
     if (this.closed || this.client.state === "closed") return;
     // The node has not answered in time. A track that the node refuses is no longer among the local ones.
     if ([...this.local.values()].every(({ producer }) => producer)) this.#failedAnnouncements = 0;
@@ -118,7 +115,24 @@ export class PeerToPeerCall extends Call {
     super.close();
     this.#speakerLevels.stop();
     clearTimeout(this.#announceTimer);
+    this.#hangUp();
+  }
+
+  /** Close all connections. Peers who cannot hear of the session's end from a node notice it only by this. */
+  #hangUp(): void {
     for (const peer of [...this.#peers.keys()]) this.#remove(peer);
+    this.#stopKeepingPeers();
+  }
+
+  /** Continue a working connection with the current session of a peer's identity, and close any other connection. */
+  #followIdentity(peer: string): void {
+    const remote = this.#peers.get(peer);
+    const current = remote?.isConnected && [...this.client.peers.values()].find(({ identity }) => identity === remote.identity);
+    if (!current) return this.#remove(peer);
+    this.#peers.delete(peer);
+    this.#peers.set(current.id, remote);
+    remote.continueWith(current.id);
+    remote.connectAfter(NEWCOMER_MS);
   }
 
   #update(): void {
@@ -126,12 +140,10 @@ export class PeerToPeerCall extends Call {
     this.checkBlocked();
   }
 
-  /** Send an offer to each peer without a working connection. In a new session (`fresh`), replace all connections first. */
+  /** Send an offer to each peer without a working connection. In a new session (`fresh`), renegotiate the working ones, too. */
   #connectAll(fresh: boolean): void {
-    if (fresh) {
-      for (const peer of [...this.#peers.keys()]) this.#remove(peer);
-      for (const local of this.local.values()) local.producer = "";
-    }
+    for (const peer of [...this.#peers.keys()]) if (fresh || !this.client.peers.has(peer)) this.#followIdentity(peer);
+    for (const local of fresh ? this.local.values() : []) local.producer = "";
     for (const peer of this.client.peers.keys()) this.#remotePeer(peer).connect();
     if (fresh) void this.publish({});
   }

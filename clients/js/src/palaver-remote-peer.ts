@@ -49,8 +49,11 @@ export interface Mesh {
  */
 export class RemotePeer {
   connection: PeerConnection | undefined;
+  /** Identity of the participant, by which the connection finds the participant's next session. */
+  readonly identity: string | undefined;
   readonly #client: Palaver;
-  readonly #tracks: PeerTracks;
+  /** Emitter of the received tracks; undefined while the program learns of a new session. */
+  #tracks: PeerTracks | undefined;
   #queue: Promise<void> = Promise.resolve();
   #deadline: ReturnType<typeof setTimeout> | undefined;
   #isClosed = false;
@@ -88,12 +91,18 @@ export class RemotePeer {
   /** `generation` is the last one that an earlier call has used with this address. */
   constructor(private readonly call: Call, private readonly mesh: Mesh, readonly address: PeerAddress, generation: number) {
     this.#client = call.client;
+    this.identity = call.client.peers.get(address.to)?.identity;
     this.#tracks = new PeerTracks(call, address);
     this.#generation = generation;
   }
 
   get generation(): number {
     return this.connection?.generation ?? this.#generation;
+  }
+
+  /** Whether media can flow now, so that the connection is worth keeping without a node. */
+  get isConnected(): boolean {
+    return this.connection !== undefined && this.connection.isConnected && this.connection.isWorking;
   }
 
   /** Whether this side waits for neither a description nor a connection. */
@@ -125,6 +134,22 @@ export class RemotePeer {
     this.#owesOffer = true;
     this.#setDeadline(delayMs);
     this.update();
+  }
+
+  /**
+   * Keep the connection after either side has got a new session, in which the participant is `peer`. An offer must follow, from which the
+   * node learns of the connection and applies its grants. The program gets the same tracks again, after the events of the new session.
+   */
+  continueWith(peer: string): void {
+    this.#tracks?.update([]);
+    [this.#tracks, this.address.to, this.#owesOffer] = [undefined, peer, true];
+    this.#firstGeneration = this.#deliveredGeneration = this.#requestedGeneration = this.#failedOffers = 0;
+    queueMicrotask(() => {
+      if (this.#isClosed) return;
+      this.#tracks ??= new PeerTracks(this.call, this.address);
+      this.update();
+      this.call.emit("connection", { peer: this.address.to, state: this.connection?.pc.connectionState });
+    });
   }
 
   /** Send the call's current tracks, with a further offer if one of them has no section. */
@@ -159,7 +184,7 @@ export class RemotePeer {
     else if (!this.#deadline) this.#setRestartDeadline(CONNECT_MS);
     if (isReachable && connection?.hasFailed && !this.mesh.isCutOff())
       this.#report("peer_unreachable", `nothing gets through to ${this.#name}: the node may offer no TURN server, or a firewall may be in the way`);
-    this.#tracks.update(this.connection?.receivedTracks ?? []);
+    this.#tracks?.update(this.connection?.receivedTracks ?? []);
   }
 
   close(): void {
@@ -268,11 +293,11 @@ export class RemotePeer {
     await this.#offer();
   }
 
-  /** Send an offer, or repeat the open one. Without a socket, only note that an offer is due. */
+  /** Send an offer, or repeat the open one. If this side has no socket, or the peer no session, only note that an offer is due. */
   async #offer(): Promise<void> {
     if (this.#isClosed) return;
     this.#owesOffer = true;
-    if (this.#client.state !== "joined") return;
+    if (this.#client.state !== "joined" || this.#client.peers.get(this.address.to)?.seatlessMs !== undefined) return;
     this.#hasOfferFailed = false;
     try {
       // The node closes a socket after too many forbidden requests.
@@ -468,7 +493,7 @@ export class RemotePeer {
     this.#supportsScreens = this.connection?.supportsScreens ?? this.#supportsScreens;
     this.connection?.close();
     this.connection = undefined;
-    this.#tracks.update([]);
+    this.#tracks?.update([]);
   }
 
   #onConnectionState(connection: PeerConnection): void {

@@ -759,6 +759,7 @@ export class Palaver extends Emitter<ClientEvents> {
     if (this.#credentials.isDue) void this.#credentials.renew(this); // `setToken` was called while the join was in flight
     const onTimeout = (timeoutMs: number) => this.#onSilence(timeoutMs === NETWORK_CHANGED_MS);
     this.#heartbeat.start(reply.session.pingMs, () => this.#sendHeartbeat(), onTimeout, () => this.rttMs ?? 0);
+    this.#absentPeers.report();
     this.emit("state", { state: "joined", resumed: Boolean(resumed) });
   }
 

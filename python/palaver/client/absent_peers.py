@@ -41,12 +41,13 @@ class AbsentPeers:
         self.room.may_stay = lambda peer: peer not in self._refused and self.is_connected(peer)
 
     async def run(self) -> None:
+        """Report the absent peers regularly. Must start again after each join, so that a kick finds them at once."""
         while True:
-            await asyncio.sleep(KEEP_SECONDS)
-            self._expire()
             if self.is_joined():
                 with suppress(ClientError):  # the next round repeats a failed request
                     await self._ask_node()
+            await asyncio.sleep(KEEP_SECONDS)
+            self._expire()
 
     def _expire(self) -> None:
         for peer in [*self.room.seatless]:

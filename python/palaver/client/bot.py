@@ -76,6 +76,8 @@ class Bot:
         self._tracks: list[MediaStreamTrack] = []
         self._subscribed: set[str] = set()
         """Ids of the producers that the bot receives."""
+        self._called: set[str] = set()
+        """Identities with a peer-to-peer call. Their files go by identity, because such a call can outlast a peer id."""
         self._missing: set[str] = set()
         """Ids of the producers that do not fit within the node's limits."""
         self._tasks = TaskSet(self._on_task_error)
@@ -198,8 +200,11 @@ class Bot:
 
     def _receive_call(self, call: PeerCall) -> None:
         def receive_track(track: MediaStreamTrack) -> None:
-            self._tasks.start(self._read_track(track, call.peer, cast(Any, track).source), f"bot: watching {call.peer}")
+            self._tasks.start(
+                self._read_track(track, call.identity, cast(Any, track).source), f"bot: watching {call.peer}"
+            )
 
+        self._called.add(call.identity)
         for track in call.tracks:
             receive_track(track)
         call.on_track = receive_track
@@ -210,7 +215,10 @@ class Bot:
     async def _handle_events(self) -> None:
         async for event in self.client.events():
             if event.name == "peerLeft" and self._recorder is not None:
-                self._recorder.close_files_of(event["peer"])
+                gone = self._called - {peer.identity for peer in self.client.room.peers.values()}
+                self._called -= gone
+                for sender in (event["peer"], *gone):
+                    self._recorder.close_files_of(sender)
             elif event.name == "peerJoined" and self._mode == "p2p":
                 self._tasks.start(self._call_newcomer(event["peer"]), f"bot: calling {event['peer']}")
             if event.name == "producerAdded" and self._mode == "media":

@@ -143,8 +143,7 @@ class Client:
             await self._session.enter(wait=wait)
         finally:
             self._session.is_waiting = False
-        if self._media is not None:
-            self._watch_absences()
+        self._start_media_watches()
         return self.room
 
     async def wait_for_absence(self) -> Literal["away", "strangers"] | None:
@@ -291,8 +290,19 @@ class Client:
             self._media.calls.use_inbox(self._offer_inbox)
             if self._absence is not None:
                 self._media.suspend_sending(self._absence)
-            self._watch_absences()
+            self._media.spawn(self._hang_up_at_end(self._media), "end of the calls")
+            self._start_media_watches()
         return self._media
+
+    def _start_media_watches(self) -> None:
+        if self._media is not None and self._session.room is not None:
+            self._watch_absences()
+            self._session.keep_peers(self._session.room, self._media.calls.is_connected)
+
+    async def _hang_up_at_end(self, media: MediaController) -> None:
+        """End the calls with the session. Peers who cannot hear of its end from a node notice it only by this."""
+        await self._session.ended.wait()
+        await asyncio.shield(media.calls.close())
 
     def open_data_channel(self, pc: RTCPeerConnection) -> None:
         """Create the data channel for lossy messages on a new connection to the media node. For MediaController only."""

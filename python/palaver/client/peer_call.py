@@ -40,6 +40,8 @@ before its page can mute, so the connection must be gone by the time that counts
 EXPIRED_SECONDS = 20.0
 """Silence after which a closed connection has expired, and was not hung up, in seconds. aioice may give up before 30 s."""
 SILENCE_CHECK_SECONDS = 1.0
+WORKING_SECONDS = 8.0
+"""Silence after which a connection is not worth keeping without a node, in seconds. ICE checks come every 4 to 6 s."""
 
 _log = logging.getLogger(__name__)
 
@@ -88,6 +90,9 @@ class PeerCall:
 
     def __init__(self, media: MediaContext, peer: str, drop: Callable[[PeerCall], Awaitable[None]]) -> None:
         self.peer = peer
+        """Peer id of the participant. Changes if the call continues with a new session of the same identity."""
+        self.identity = media.client.room.peers[peer].identity
+        self.has_outlasted_session = False
         self.transport = TRANSPORT
         """Transport id of the connection, which the peer chooses if it calls."""
         self.tracks: list[MediaStreamTrack] = []
@@ -199,6 +204,11 @@ class PeerCall:
     def is_negotiated(self) -> bool:
         """Whether the connection has had an offer and its answer."""
         return bool(self._peer_identity)
+
+    @property
+    def is_working(self) -> bool:
+        """Whether the peer has been heard lately. aiortc calls a connection connected until 30 s after its last packet."""
+        return self.state == "connected" and self._silent_seconds < WORKING_SECONDS
 
     @property
     def is_hung_up(self) -> bool:

@@ -42,7 +42,7 @@ class PeerCalls:
             *(client.on(name, self._pass_on) for name in ("transportAnswer", "transportIce", "transportRejected")),
             *(client.on(name, self._wake_all) for name in ("reconnecting", "peerSuspended", "peerResumed")),
             client.on("transportRestart", self._on_restart),
-            client.on("peerLeft", lambda event: self._forget(event["peer"])),
+            client.on("peerLeft", lambda event: self._follow_identity(event["peer"])),
             client.on("resumed", self._on_resumed),
             client.on("rejoined", self._on_rejoined),
         ]
@@ -77,7 +77,8 @@ class PeerCalls:
         if self._is_closed or peer not in self._media.client.room.peers:
             raise MediaEnded(f"there is no peer {peer} in the room")
         if (earlier := self._negotiators.get(peer)) is not None:
-            if earlier.call.state not in ("failed", "closed"):
+            # A program may call everybody again after a new session, without looking for calls that have continued.
+            if earlier.call.state not in ("failed", "closed") and not earlier.call.has_outlasted_session:
                 raise MediaEnded(f"there is already a call with {peer}")
             self._end_soon(earlier.call)
         negotiator = self._open_call(peer)
@@ -85,6 +86,9 @@ class PeerCalls:
         negotiator.start_call()
         self._take_offer(peer)  # after the own offer, whose reply shows whether the peer's is still open
         return negotiator.call
+
+    def is_connected(self, peer: str) -> bool:
+        return peer in self._negotiators and self._negotiators[peer].call.is_working
 
     def set_suspended(self, is_suspended: bool) -> None:
         """Stop or resume sending in all calls."""
@@ -150,9 +154,16 @@ class PeerCalls:
             if task is not None and task is not asyncio.current_task():
                 task.cancel()
 
-    def _forget(self, peer: str) -> None:
-        if peer in self._negotiators:
-            self._end_soon(self._negotiators[peer].call)
+    def _follow_identity(self, peer: str) -> None:
+        """Continue a working call with the current session of its peer's identity, and end any other call."""
+        if (negotiator := self._negotiators.get(peer)) is not None:
+            call, peers = negotiator.call, self._media.client.room.peers.values()
+            current = next((other.id for other in peers if other.identity == call.identity), None)
+            if current is not None and call.is_working:
+                self._negotiators[current] = self._negotiators.pop(peer)
+                negotiator.continue_with(current)
+            else:
+                self._end_soon(call)
         self._ended.pop(peer, None)
 
     # --- events ---
@@ -183,4 +194,8 @@ class PeerCalls:
 
     def _on_rejoined(self, event: Event) -> None:
         for peer in [*self._negotiators, *self._ended]:
-            self._forget(peer)
+            self._follow_identity(peer)
+        for peer in self._negotiators.keys() - self._media.client.room.seatless.keys():
+            self._negotiators[
+                peer
+            ].start_call()  # tells the node of the connection, and applies the new session's grants

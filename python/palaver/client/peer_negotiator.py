@@ -96,6 +96,12 @@ class PeerNegotiator:
     def start_call(self) -> None:
         self.put(Event("call", {}))
 
+    def continue_with(self, peer: str) -> None:
+        """Keep the call after either side has got a new session, in which the other participant is `peer`."""
+        self.call.peer, self.call.has_outlasted_session = peer, True
+        self._is_delivered, self._repeats, self._deadline = False, 0, None
+        self.wake()
+
     async def wait_for_first_offer(self) -> None:
         """Wait until the node has the offer of `start_call`, or one of the peer that wins. Raise ClientError."""
         self._first_offer = asyncio.get_running_loop().create_future()

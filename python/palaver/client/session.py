@@ -149,6 +149,7 @@ class Session:
         self._authenticated_socket: SessionSocket | None = None
         self._sent_messages = SentMessages(self._codec)
         self._late_messages = LateMessages()
+        self._absent_peers: AbsentPeers | None = None
         self.peer_requests = PeerRequests(self.call)
         self._lease_keeper = LeaseKeeper(self._call, self._emit)
         self.unreliable_channel = UnreliableChannel(self._emit)
@@ -468,6 +469,8 @@ class Session:
             self._emit(Event("resumed" if resumed else "rejoined", {}))
         if resumed:
             self._sent_messages.follow_resume(last_id, self.room.chat)
+        if self._absent_peers is not None:
+            self._start_task("absent peers", self._absent_peers.run())
         self._start_task("heartbeats", self._send_heartbeats(reply["session"]["pingMs"] / 1000))
 
     def _withhold_messages(self, reply: dict[str, Any]) -> list[str]:
@@ -654,8 +657,8 @@ class Session:
 
     def keep_peers(self, room: Room, is_connected: Callable[[str], bool]) -> None:
         """Keep peers in the room who lose their node while `is_connected` is true."""
-        keeper = AbsentPeers(room, is_connected, lambda: self.state == "joined", self.call, self._emit)
-        self._start_task("absent peers", keeper.run())
+        self._absent_peers = AbsentPeers(room, is_connected, lambda: self.state == "joined", self.call, self._emit)
+        self.start_once("absent peers", self._absent_peers.run)
 
     def _follow_move(self, event: Event) -> None:
         """Leave the room, and join the destination of a move as a new session with the same name and attributes."""

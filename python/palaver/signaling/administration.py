@@ -691,7 +691,7 @@ def _find_seatless(room: Room, params: KickUser, actor: Principal) -> str | None
     """
     if params.peer is not None:
         reporter = room.participants.get(actor.peer)
-        return reporter and (reporter.seatless_peers or {}).get(params.peer)
+        return None if reporter is None else (reporter.seatless_peers or {}).get(params.peer)
     if params.identity in room.peer_of:
         return None
     reports = (participant.seatless_peers or {} for participant in room.dispatcher.outside_audience())

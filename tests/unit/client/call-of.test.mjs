@@ -8,6 +8,7 @@ class Client extends Emitter {
   you = { peer: "me", identity: "me", role: "participant", grants: {} };
   producers = new Map();
   peers = new Map();
+  keepPeers = () => () => {};
 
   constructor(call) {
     super();

@@ -94,7 +94,7 @@ export async function startCall(context, { peers = ["ben"], you = {}, replies = 
   const peerOf = (peer) => [peer, { peer, identity: peer, muted: [], attributes: {}, grants: {} }];
   const client = Object.assign(new Emitter(), {
     state: "joined", room: { id: "garden", call: "p2p" }, you: { peer: "me", grants: {}, attributes: {}, ...you }, producers: new Map(),
-    peers: new Map(peers.map(peerOf)), checkSocket() {},
+    peers: new Map(peers.map(peerOf)), checkSocket() {}, keepPeers: () => () => {},
     async call(method, params) {
       requests.push({ method, at: seconds, ...params });
       return replies[method]?.(params) ?? {};

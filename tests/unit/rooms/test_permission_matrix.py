@@ -108,6 +108,7 @@ REQUESTS: Final[dict[str, Callable[[Scene], dict[str, Any]]]] = {
     "validateToken of another's": lambda scene: {"token": scene.stage.token("tim")},
     "roomInfo of another room": plainly(room="elsewhere"),
     "roomInfo": plainly(),
+    "keepPeers": plainly(peers=[]),
     "leave": plainly(),
     "disconnect": plainly(),
     "networkQuality": plainly(rttMs=10),

@@ -20,5 +20,7 @@ export declare class AbsentPeers {
     keep(isConnected: (peer: string) => boolean): () => void;
     /** End the stay of a peer whose identity has joined again. Must be called between applying and emitting `peerJoined`. */
     followReturn(identity: string): void;
+    /** Tell the node of the absent peers. Must be called after each join, so that a kick finds them at once. */
+    report(): void;
 }
 export {};

@@ -16,7 +16,7 @@ class AbsentPeers {
     }
     keep(isConnected) {
         this.#isConnected = isConnected;
-        const timer = setInterval(() => this.#check().catch(() => { }), KEEP_MS);
+        const timer = setInterval(() => (this.#expire(), this.report()), KEEP_MS);
         return () => {
             clearInterval(timer);
             if (this.#isConnected !== isConnected)
@@ -31,15 +31,20 @@ class AbsentPeers {
             if (peer.identity === identity)
                 this.#release(peer, "timeout");
     }
-    async #check() {
+    report() {
+        if (this.host.isJoined())
+            this.#askNode().catch(() => { });
+    }
+    #expire() {
         const { room, host } = this;
         for (const peer of room.seatless) {
             peer.seatlessMs = (peer.seatlessMs ?? 0) + (host.isJoined() ? KEEP_MS : 0);
             if (peer.seatlessMs > SEATLESS_MS || !room.mayStay(peer.id))
                 this.#release(peer, "timeout");
         }
-        if (!host.isJoined())
-            return;
+    }
+    async #askNode() {
+        const { room, host } = this;
         const absent = [...room.peers.values()].filter(({ peer, suspended }) => suspended && this.#isConnected?.(peer)).slice(0, MAX_PEERS);
         const peers = absent.map(({ peer, identity, joinedAt = 0 }) => ({ peer, identity, joinedAt }));
         const { kept } = peers.length > 0 ? await host.keepPeers({ peers }, KEEP_MS) : { kept: {} };

@@ -18,6 +18,7 @@ class PeerToPeerCall extends palaver_call_js_1.Call {
     #speakerLevels = new palaver_speaker_levels_js_1.SpeakerLevels((peer) => this.#levelOf(peer), (speakers) => this.client.emit("activeSpeakers", speakers));
     #failedAnnouncements = 0;
     #announceTimer;
+    #stopKeepingPeers = () => { };
     get connections() {
         return [...this.#peers.values()].flatMap(({ connection }) => connection?.pc ?? []);
     }
@@ -36,6 +37,7 @@ class PeerToPeerCall extends palaver_call_js_1.Call {
     }
     start(_options) {
         this.watchMedia();
+        this.#stopKeepingPeers = this.client.keepPeers((peer) => this.#peers.get(peer)?.isConnected === true);
         this.listen({
             snapshot: ({ fresh }) => {
                 this.#speakerLevels.stop();
@@ -47,7 +49,7 @@ class PeerToPeerCall extends palaver_call_js_1.Call {
                 this.#remotePeer(peer).connectAfter(this.client.you?.unlisted ? 0 : NEWCOMER_MS);
             },
             peerLeft: ({ peer }) => {
-                this.#remove(peer);
+                this.#followIdentity(peer);
                 this.checkBlocked();
             },
             youRole: () => {
@@ -56,7 +58,7 @@ class PeerToPeerCall extends palaver_call_js_1.Call {
                         remote.connect();
             },
             changed: () => this.#update(),
-            state: () => this.#update(),
+            state: ({ state }) => (state === "closed" ? this.#hangUp() : this.#update()),
             producerClosed: ({ id }) => this.closedByOther(id),
             activeSpeakers: (speakers) => this.#speakerLevels.follow(speakers),
             transportOffer: (offer) => {
@@ -77,16 +79,8 @@ class PeerToPeerCall extends palaver_call_js_1.Call {
     async publish(tracks) {
         this.take(tracks);
         clearTimeout(this.#announceTimer);
-        for (const local of [...this.local.values()]) {
-            if (local.producer)
-                continue;
-            try {
-                await this.produce(local, { transport: palaver_call_js_1.P2P, label: palaver_call_js_1.P2P });
-            }
-            catch (error) {
-                this.problem(error);
-            }
-        }
+        const unannounced = [...this.local.values()].filter(({ producer }) => !producer);
+        await Promise.all(unannounced.map((local) => this.produce(local, { transport: palaver_call_js_1.P2P, label: palaver_call_js_1.P2P }).catch((error) => this.problem(error))));
         if (this.closed || this.client.state === "closed")
             return;
         if ([...this.local.values()].every(({ producer }) => producer))
@@ -107,8 +101,22 @@ class PeerToPeerCall extends palaver_call_js_1.Call {
         super.close();
         this.#speakerLevels.stop();
         clearTimeout(this.#announceTimer);
+        this.#hangUp();
+    }
+    #hangUp() {
         for (const peer of [...this.#peers.keys()])
             this.#remove(peer);
+        this.#stopKeepingPeers();
+    }
+    #followIdentity(peer) {
+        const remote = this.#peers.get(peer);
+        const current = remote?.isConnected && [...this.client.peers.values()].find(({ identity }) => identity === remote.identity);
+        if (!current)
+            return this.#remove(peer);
+        this.#peers.delete(peer);
+        this.#peers.set(current.id, remote);
+        remote.continueWith(current.id);
+        remote.connectAfter(NEWCOMER_MS);
     }
     #update() {
         for (const remote of this.#peers.values())
@@ -116,12 +124,11 @@ class PeerToPeerCall extends palaver_call_js_1.Call {
         this.checkBlocked();
     }
     #connectAll(fresh) {
-        if (fresh) {
-            for (const peer of [...this.#peers.keys()])
-                this.#remove(peer);
-            for (const local of this.local.values())
-                local.producer = "";
-        }
+        for (const peer of [...this.#peers.keys()])
+            if (fresh || !this.client.peers.has(peer))
+                this.#followIdentity(peer);
+        for (const local of fresh ? this.local.values() : [])
+            local.producer = "";
         for (const peer of this.client.peers.keys())
             this.#remotePeer(peer).connect();
         if (fresh)

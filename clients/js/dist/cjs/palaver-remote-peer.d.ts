@@ -25,13 +25,22 @@ export declare class RemotePeer {
     private readonly mesh;
     readonly address: PeerAddress;
     connection: PeerConnection | undefined;
+    /** Identity of the participant, by which the connection finds the participant's next session. */
+    readonly identity: string | undefined;
     /** `generation` is the last one that an earlier call has used with this address. */
     constructor(call: Call, mesh: Mesh, address: PeerAddress, generation: number);
     get generation(): number;
+    /** Whether media can flow now, so that the connection is worth keeping without a node. */
+    get isConnected(): boolean;
     /** Offer at once, unless the connection works and has no open offer. */
     connect(): void;
     /** Offer after `delayMs`, unless the peer has offered by then. */
     connectAfter(delayMs: number): void;
+    /**
+     * Keep the connection after either side has got a new session, in which the participant is `peer`. An offer must follow, from which the
+     * node learns of the connection and applies its grants. The program gets the same tracks again, after the events of the new session.
+     */
+    continueWith(peer: string): void;
     /** Send the call's current tracks, with a further offer if one of them has no section. */
     publish(): void;
     assignTracks(): void;

@@ -20,6 +20,7 @@ class RemotePeer {
     mesh;
     address;
     connection;
+    identity;
     #client;
     #tracks;
     #queue = Promise.resolve();
@@ -45,11 +46,15 @@ class RemotePeer {
         this.mesh = mesh;
         this.address = address;
         this.#client = call.client;
+        this.identity = call.client.peers.get(address.to)?.identity;
         this.#tracks = new palaver_peer_tracks_js_1.PeerTracks(call, address);
         this.#generation = generation;
     }
     get generation() {
         return this.connection?.generation ?? this.#generation;
+    }
+    get isConnected() {
+        return this.connection !== undefined && this.connection.isConnected && this.connection.isWorking;
     }
     get #isSettled() {
         const { connection } = this;
@@ -70,6 +75,18 @@ class RemotePeer {
         this.#owesOffer = true;
         this.#setDeadline(delayMs);
         this.update();
+    }
+    continueWith(peer) {
+        this.#tracks?.update([]);
+        [this.#tracks, this.address.to, this.#owesOffer] = [undefined, peer, true];
+        this.#firstGeneration = this.#deliveredGeneration = this.#requestedGeneration = this.#failedOffers = 0;
+        queueMicrotask(() => {
+            if (this.#isClosed)
+                return;
+            this.#tracks ??= new palaver_peer_tracks_js_1.PeerTracks(this.call, this.address);
+            this.update();
+            this.call.emit("connection", { peer: this.address.to, state: this.connection?.pc.connectionState });
+        });
     }
     publish() {
         this.assignTracks();
@@ -102,7 +119,7 @@ class RemotePeer {
             this.#setRestartDeadline(CONNECT_MS);
         if (isReachable && connection?.hasFailed && !this.mesh.isCutOff())
             this.#report("peer_unreachable", `nothing gets through to ${this.#name}: the node may offer no TURN server, or a firewall may be in the way`);
-        this.#tracks.update(this.connection?.receivedTracks ?? []);
+        this.#tracks?.update(this.connection?.receivedTracks ?? []);
     }
     close() {
         this.#isClosed = true;
@@ -201,7 +218,7 @@ class RemotePeer {
         if (this.#isClosed)
             return;
         this.#owesOffer = true;
-        if (this.#client.state !== "joined")
+        if (this.#client.state !== "joined" || this.#client.peers.get(this.address.to)?.seatlessMs !== undefined)
             return;
         this.#hasOfferFailed = false;
         try {
@@ -386,7 +403,7 @@ class RemotePeer {
         this.#supportsScreens = this.connection?.supportsScreens ?? this.#supportsScreens;
         this.connection?.close();
         this.connection = undefined;
-        this.#tracks.update([]);
+        this.#tracks?.update([]);
     }
     #onConnectionState(connection) {
         const state = connection.pc.connectionState;

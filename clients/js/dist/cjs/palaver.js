@@ -636,6 +636,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
             void this.#credentials.renew(this);
         const onTimeout = (timeoutMs) => this.#onSilence(timeoutMs === palaver_heartbeat_js_1.NETWORK_CHANGED_MS);
         this.#heartbeat.start(reply.session.pingMs, () => this.#sendHeartbeat(), onTimeout, () => this.rttMs ?? 0);
+        this.#absentPeers.report();
         this.emit("state", { state: "joined", resumed: Boolean(resumed) });
     }
     #withholdMessages({ room, peers, you }) {

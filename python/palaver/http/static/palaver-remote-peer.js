@@ -32,7 +32,10 @@ export class RemotePeer {
     mesh;
     address;
     connection;
+    /** Identity of the participant, by which the connection finds the participant's next session. */
+    identity;
     #client;
+    /** Emitter of the received tracks; undefined while the program learns of a new session. */
     #tracks;
     #queue = Promise.resolve();
     #deadline;
@@ -73,11 +76,16 @@ export class RemotePeer {
         this.mesh = mesh;
         this.address = address;
         this.#client = call.client;
+        this.identity = call.client.peers.get(address.to)?.identity;
         this.#tracks = new PeerTracks(call, address);
         this.#generation = generation;
     }
     get generation() {
         return this.connection?.generation ?? this.#generation;
+    }
+    /** Whether media can flow now, so that the connection is worth keeping without a node. */
+    get isConnected() {
+        return this.connection !== undefined && this.connection.isConnected && this.connection.isWorking;
     }
     /** Whether this side waits for neither a description nor a connection. */
     get #isSettled() {
@@ -103,6 +111,22 @@ export class RemotePeer {
         this.#owesOffer = true;
         this.#setDeadline(delayMs);
         this.update();
+    }
+    /**
+     * Keep the connection after either side has got a new session, in which the participant is `peer`. An offer must follow, from which the
+     * node learns of the connection and applies its grants. The program gets the same tracks again, after the events of the new session.
+     */
+    continueWith(peer) {
+        this.#tracks?.update([]);
+        [this.#tracks, this.address.to, this.#owesOffer] = [undefined, peer, true];
+        this.#firstGeneration = this.#deliveredGeneration = this.#requestedGeneration = this.#failedOffers = 0;
+        queueMicrotask(() => {
+            if (this.#isClosed)
+                return;
+            this.#tracks ??= new PeerTracks(this.call, this.address);
+            this.update();
+            this.call.emit("connection", { peer: this.address.to, state: this.connection?.pc.connectionState });
+        });
     }
     /** Send the call's current tracks, with a further offer if one of them has no section. */
     publish() {
@@ -138,7 +162,7 @@ export class RemotePeer {
             this.#setRestartDeadline(CONNECT_MS);
         if (isReachable && connection?.hasFailed && !this.mesh.isCutOff())
             this.#report("peer_unreachable", `nothing gets through to ${this.#name}: the node may offer no TURN server, or a firewall may be in the way`);
-        this.#tracks.update(this.connection?.receivedTracks ?? []);
+        this.#tracks?.update(this.connection?.receivedTracks ?? []);
     }
     close() {
         this.#isClosed = true;
@@ -241,12 +265,12 @@ export class RemotePeer {
         this.assignTracks();
         await this.#offer();
     }
-    /** Send an offer, or repeat the open one. Without a socket, only note that an offer is due. */
+    /** Send an offer, or repeat the open one. If this side has no socket, or the peer no session, only note that an offer is due. */
     async #offer() {
         if (this.#isClosed)
             return;
         this.#owesOffer = true;
-        if (this.#client.state !== "joined")
+        if (this.#client.state !== "joined" || this.#client.peers.get(this.address.to)?.seatlessMs !== undefined)
             return;
         this.#hasOfferFailed = false;
         try {
@@ -452,7 +476,7 @@ export class RemotePeer {
         this.#supportsScreens = this.connection?.supportsScreens ?? this.#supportsScreens;
         this.connection?.close();
         this.connection = undefined;
-        this.#tracks.update([]);
+        this.#tracks?.update([]);
     }
     #onConnectionState(connection) {
         const state = connection.pc.connectionState;
