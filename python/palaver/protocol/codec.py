@@ -528,4 +528,5 @@ KEEPALIVE_FRAMES: Final = JSON.frame(msgspec.json.encode(_KEEPALIVE)), MSGPACK.f
 
 def encode_nodes(urls: Sequence[str], *, is_binary: bool) -> bytes:
     """Return the keepalive notification that gives a client new URLs for its failover."""
-    return (msgspec.msgpack if is_binary else msgspec.json).encode(_KEEPALIVE | {"params": {"nodes": urls}})
+    message = _KEEPALIVE | {"params": {"nodes": urls}}
+    return msgspec.msgpack.encode(message) if is_binary else msgspec.json.encode(message)

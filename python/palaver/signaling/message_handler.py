@@ -83,7 +83,7 @@ FAST_PATH_METHODS: Final = RELAYED | {"heartbeat"}
 """Methods whose success in Python gives a connection the native fast path. A `sendMessage` or an offer to a peer does so
 before it is handled, and the join of a peer-to-peer call with its reply."""
 ANNOUNCEMENTS_PER_TICK: Final = 500
-"""Number of clients that are told of a new node in one tick of 50 ms. Their writes take about 10 ms."""
+"""Number of clients that are told of a new node in one tick of 50 ms, so that 20,000 writes spread over 2 s."""
 NEWCOMERS: Final = "\0newcomers"
 """Name of the queue of the joins that arrive when the budget of a turn is spent. No room has such a name."""
 WAITING_JOINS: Final = "\0joins"
