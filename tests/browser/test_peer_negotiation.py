@@ -16,21 +16,6 @@ PARTICIPANTS = (Path(browsers.__file__).parent / "peer_calls.js").read_text("utf
 # In each case, `anna` is a page whose camera is 64 pixels wide. Each case has its script and the expected result.
 Cases = dict[str, tuple[str, list[Any]]]
 CASES: Cases = {
-    "a screen is shared while its receiver has no socket in a busy room": (
-        """const ben = await startCall(await join("ben"), 80);
-        const crowd = await Promise.all(["x", "y", "z"].map((name) => join(name)));
-        await ben.sees("anna");
-        let snapshots = 0;
-        ben.client.on("snapshot", ({ fresh }) => (snapshots += !fresh));
-        ben.client.isAway = true;
-        ben.client.socket.close(4003);
-        await anna.call.publish({ screen: video(96) });
-        await Promise.all(crowd.flatMap((client) => Array.from({ length: 400 }, (_, x) => client.say(x, { topic: "cursor" }))));
-        ben.client.isAway = false;
-        dispatchEvent(new Event("pageshow")); // ends the pause before the next attempt
-        return [await ben.sees("anna", "screen"), snapshots, ...ben.problems];""",
-        [96, 1],
-    ),
     "a plain peer sends a screen and then two cameras under its own transport id": (
         """const ben = plainPeer(await join("ben"), anna.id, { transport: "call" });
         for (const width of [96, 80, 112]) ben.pc.addTransceiver(video(width));
@@ -109,6 +94,21 @@ CASES: Cases = {
     ),
 }
 SLOW_CASES: Cases = {
+    "a screen is shared while its receiver has no socket in a busy room": (
+        """const ben = await startCall(await join("ben"), 80);
+        const crowd = await Promise.all(["x", "y", "z"].map((name) => join(name)));
+        await ben.sees("anna");
+        let snapshots = 0;
+        ben.client.on("snapshot", ({ fresh }) => (snapshots += !fresh));
+        ben.client.isAway = true;
+        ben.client.socket.close(4003);
+        await anna.call.publish({ screen: video(96) });
+        await Promise.all(crowd.flatMap((client) => Array.from({ length: 400 }, (_, x) => client.say(x, { topic: "cursor" }))));
+        ben.client.isAway = false;
+        dispatchEvent(new Event("pageshow")); // ends the pause before the next attempt
+        return [await ben.sees("anna", "screen"), snapshots, ...ben.problems];""",
+        [96, 1],
+    ),
     "an unusable answer is refused, and the next offer connects": (
         """const ben = Object.assign(plainPeer(await join("ben"), anna.id), { camera: video(80) });
         ben.editAnswer = (sdp) => (ben.rejections.length > 0 ? sdp : sdp.replace(/a=fingerprint:.*\\r\\n/g, ""));
@@ -170,7 +170,7 @@ RUN = """async () => {
 
 @pytest.mark.parametrize(
     "cases",
-    [pytest.param(CASES, id="at once"), pytest.param(SLOW_CASES, id="after a deadline", marks=pytest.mark.soak)],
+    [pytest.param(CASES, id="quick"), pytest.param(SLOW_CASES, id="costly", marks=pytest.mark.soak)],
 )
 async def test_page_connects_with_all_tracks_or_names_the_cause(
     meeting: Meeting, subtests: pytest.Subtests, cases: Cases

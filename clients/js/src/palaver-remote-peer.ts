@@ -504,7 +504,10 @@ export class RemotePeer {
       this.#problems.clear();
       connection.watchForSilence(() => this.#replaceSilent());
     }
-    if (state === "failed") this.#setRestartDeadline(retryMs(this.#failedConnections++));
+    if (state === "failed") {
+      this.#owesOffer = true;
+      this.#setRestartDeadline(retryMs(this.#failedConnections++));
+    }
     if (state === "disconnected" && this.#isOfferer && this.#client.state === "joined") this.mesh.restoreMedia();
     this.update();
     this.mesh.checkBlocked();

@@ -414,8 +414,10 @@ class RemotePeer {
             this.#problems.clear();
             connection.watchForSilence(() => this.#replaceSilent());
         }
-        if (state === "failed")
+        if (state === "failed") {
+            this.#owesOffer = true;
             this.#setRestartDeadline((0, palaver_call_js_1.retryMs)(this.#failedConnections++));
+        }
         if (state === "disconnected" && this.#isOfferer && this.#client.state === "joined")
             this.mesh.restoreMedia();
         this.update();

@@ -487,8 +487,10 @@ export class RemotePeer {
             this.#problems.clear();
             connection.watchForSilence(() => this.#replaceSilent());
         }
-        if (state === "failed")
+        if (state === "failed") {
+            this.#owesOffer = true;
             this.#setRestartDeadline(retryMs(this.#failedConnections++));
+        }
         if (state === "disconnected" && this.#isOfferer && this.#client.state === "joined")
             this.mesh.restoreMedia();
         this.update();
