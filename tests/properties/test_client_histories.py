@@ -56,6 +56,12 @@ def test_both_clients_keep_their_laws_in_one_room(processes: Processes, seed: in
     assert_laws(processes, [seed], LANGUAGES)
 
 
+@pytest.mark.parametrize("language", LANGUAGES)
+def test_snapshot_with_a_full_log_repeats_no_message(processes: Processes, language: Language) -> None:
+    assert scenario_of(521).faults == ("busy_absence", "failover")
+    assert_laws(processes, [521], [language])
+
+
 @pytest.mark.soak
 @pytest.mark.parametrize("languages", [LANGUAGES, ["typescript"], ["python"]], ids="+".join)
 def test_the_clients_keep_their_laws_with_further_seeds(processes: Processes, languages: Sequence[Language]) -> None:

@@ -27,8 +27,8 @@ export type RoomDetails = Omit<RoomProperties, "locked" | "maxPeers" | "leases">
 /** Name and params of an event that the client synthesizes by comparing a snapshot with the previous state. */
 type RoomEvent = { [Name in keyof Events]: [type: Name, params: Events[Name]] }[keyof Events];
 
-/** Number of recent message ids that are kept to drop duplicates, such as the history in a snapshot. */
-const MAX_MESSAGE_IDS = 1000;
+/** Number of recent message ids that are kept to drop duplicates. Exceeds a snapshot's kept messages and log of 1,024 events. */
+const MAX_MESSAGE_IDS = 2000;
 
 /** Sources that a moderator's mute covers even if the participant has no producer for them yet. */
 const UNANNOUNCED: readonly Source[] = ["microphone", "camera"];

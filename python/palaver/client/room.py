@@ -11,8 +11,9 @@ from msgspec.structs import asdict, astuple, replace
 
 from palaver.client.events import Event
 
-MAX_MESSAGE_IDS: Final = 1000
-"""Number of message ids that are remembered to detect duplicates."""
+MAX_MESSAGE_IDS: Final = 2000
+"""Number of message ids that are remembered to detect duplicates. A snapshot has the kept messages and the room's log of 1,024
+events; with fewer ids, each of its messages would displace the next one's."""
 OWN_PEER: Final = "you"
 """Key that replaces the client's own peer id when two room states are compared, because the id changes with a new session."""
 UNANNOUNCED_SOURCES: Final = ("microphone", "camera")

@@ -1,7 +1,7 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.Room = exports.Leases = void 0;
-const MAX_MESSAGE_IDS = 1000;
+const MAX_MESSAGE_IDS = 2000;
 const UNANNOUNCED = ["microphone", "camera"];
 const isSame = (producer, other) => producer.peer === other?.peer && producer.kind === other.kind && producer.source === other.source
     && !producer.encrypted === !other.encrypted;

@@ -1,6 +1,6 @@
 /** The client's mirror of the room state, kept up to date from events, replies and snapshots. */
-/** Number of recent message ids that are kept to drop duplicates, such as the history in a snapshot. */
-const MAX_MESSAGE_IDS = 1000;
+/** Number of recent message ids that are kept to drop duplicates. Exceeds a snapshot's kept messages and log of 1,024 events. */
+const MAX_MESSAGE_IDS = 2000;
 /** Sources that a moderator's mute covers even if the participant has no producer for them yet. */
 const UNANNOUNCED = ["microphone", "camera"];
 /** Return whether two producers have the same peer, kind, source and encryption. Equal ids are not enough: clients may reuse an id. */
