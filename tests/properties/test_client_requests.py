@@ -82,6 +82,14 @@ def test_burst_of_400_pieces_arrives_whole_and_in_order_and_delays_no_offer(talk
     assert (talk.effects, talk.errors, talk.seen("ada", "socket closed")) == (calls, {}, [])
 
 
+def test_burst_before_a_leave_arrives(talk: Talk) -> None:
+    calls = talk.call(*[("say", 10)] * 200)
+    talk.testbed.act("ada", "leave")
+    talk.wait(1.0)
+    assert (talk.effects, talk.errors) == (calls, {})
+    assert not talk.testbed.cluster.nodes["a"].plane.sessions.index.sessions_covered_by("ada")
+
+
 def test_burst_beyond_the_request_rate_arrives_in_order(talk: Talk) -> None:
     calls = talk.call(*[("say", 10)] * 2000)
     talk.wait(8.0)

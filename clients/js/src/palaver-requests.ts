@@ -65,6 +65,8 @@ interface Queue {
   bytes: number;
   window: number;
   mustRestart?: boolean;
+  /** Called when the last request has left the queue. */
+  onEmpty?: () => void;
   /** Time at which the oldest request has last succeeded. */
   advancedAt: number;
   /** Refusal that has caused the current backlog. */
@@ -168,6 +170,12 @@ export class PendingRequests {
     });
   }
 
+  /** Return a promise for the end of the calls to the room, or null if none waits for its turn. */
+  drain(): Promise<void> | null {
+    const [queue] = this.#queues;
+    return queue.requests.every(isSent) ? null : new Promise((resolve) => (queue.onEmpty = resolve));
+  }
+
   /** Put the repetitions of acknowledged messages ahead of all waiting requests. */
   repeatMessages(repetitions: Iterable<SendMessage>, timeoutMs: number): void {
     let repetition = 0;
@@ -218,6 +226,7 @@ export class PendingRequests {
     queue.requests.splice(queue.requests.indexOf(request), 1);
     queue.bytes -= request.bytes;
     if (queue.requests.length === 0) [queue.window, queue.refusal] = [MAX_WINDOW, undefined];
+    if (queue.requests.length === 0) queue.onEmpty?.();
     request.cancelTimeout?.();
     clearTimeout(request.pause);
     return request;

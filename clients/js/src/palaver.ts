@@ -81,6 +81,7 @@ const MEDIA_SETUP_MS = 60_000;
 const SMALL_JOIN_BYTES = 4096 - 128;
 /** Time for which a busy node may hold a join with `keepWaiting`, in ms. */
 const KEEP_WAITING_MS = 60_000;
+const LEAVE_MS = 2000;
 const PEER_REQUEST_MS = 10_000;
 /** Close codes of a socket that has been without a session for too long, or for too many requests. A bad token gets an error reply. */
 const UNAUTHENTICATED = [4501, 4505];
@@ -320,9 +321,11 @@ export class Palaver extends Emitter<ClientEvents> {
     return () => void this.#peerRequests.methods.delete(method);
   }
 
-  /** Leave the room and close the client. Never rejects. */
+  /** Leave the room and close the client, after up to 2 s for calls that wait for their turn. Never rejects. */
   async leave(): Promise<void> {
-    if (this.state === "joined") await this.call("leave", {}, { timeoutMs: 2000 }).catch(() => {});
+    const backlog = this.state === "joined" && this.#requests.drain();
+    if (backlog) await Promise.race([backlog, this.#sleep(LEAVE_MS)]).catch(() => {});
+    if (this.state === "joined") await this.call("leave", {}, { timeoutMs: LEAVE_MS }).catch(() => {});
     else this.#sendLeave();
     this.#end(new ConnectionLost(1000, "you left"));
   }

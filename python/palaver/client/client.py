@@ -175,11 +175,13 @@ class Client:
     async def leave(self, *, keeps_seat: bool = False) -> None:
         """Leave the room, end all media and disconnect. Never raise because of the network.
 
+        Calls that wait for their turn get up to 2 s first.
         With `keeps_seat`, only disconnect. The participant then stays in the room for the grace period, so that another client
         with the same identity can take over.
         """
         if self._media is not None:
             await self._media.close()
+        await self._session.drain(2.0)
         # Also during a join, because the node may have added the participant already.
         if self._session.join_params and self.state != "closed" and not keeps_seat:
             with contextlib.suppress(ClientError):

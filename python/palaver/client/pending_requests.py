@@ -161,6 +161,12 @@ class PendingRequests:
                 # Later, because the tasks of the following requests may have been cancelled together with this one.
                 asyncio.get_running_loop().call_soon(self._advance, queue)
 
+    async def drain(self, seconds: float) -> None:
+        """Wait up to `seconds` for the end of the calls to the room, if any waits for its turn."""
+        requests = self._queues[0].requests
+        if not all(request.is_sent for request in requests):
+            await asyncio.wait([request.reply for request in requests], timeout=seconds)
+
     def repeat_messages(self, repetitions: Iterable[dict[str, Any]], seconds: float) -> None:
         """Put the repetitions of acknowledged messages, given by their params, ahead of all waiting requests."""
         self._add_repetitions(repetitions, seconds)

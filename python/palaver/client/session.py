@@ -374,6 +374,10 @@ class Session:
             request.on_result = on_result
         return await self._requests.run(request)
 
+    async def drain(self, seconds: float) -> None:
+        if self.state == "joined":
+            await self._requests.drain(seconds)
+
     def end(self, error: ClientError | None) -> None:
         """End the session permanently and fail its pending requests. `error` is the cause, or None if the client has left."""
         if self.state == "closed":

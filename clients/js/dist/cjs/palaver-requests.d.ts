@@ -53,6 +53,8 @@ export declare class PendingRequests {
      * Reject with a TypeError for params that are not JSON.
      */
     run<Result>(method: string, params: object, options: RequestOptions, onResult: (result: any, text: string) => Result): Promise<Result>;
+    /** Return a promise for the end of the calls to the room, or null if none waits for its turn. */
+    drain(): Promise<void> | null;
     /** Put the repetitions of acknowledged messages ahead of all waiting requests. */
     repeatMessages(repetitions: Iterable<SendMessage>, timeoutMs: number): void;
     /** Send the repetitions of messages, and then the pending requests in the order of their calls. */

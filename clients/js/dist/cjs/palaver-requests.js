@@ -70,6 +70,10 @@ class PendingRequests {
             this.#advance(queue, request);
         });
     }
+    drain() {
+        const [queue] = this.#queues;
+        return queue.requests.every(isSent) ? null : new Promise((resolve) => (queue.onEmpty = resolve));
+    }
     repeatMessages(repetitions, timeoutMs) {
         let repetition = 0;
         for (const params of repetitions)
@@ -120,6 +124,8 @@ class PendingRequests {
         queue.bytes -= request.bytes;
         if (queue.requests.length === 0)
             [queue.window, queue.refusal] = [MAX_WINDOW, undefined];
+        if (queue.requests.length === 0)
+            queue.onEmpty?.();
         request.cancelTimeout?.();
         clearTimeout(request.pause);
         return request;

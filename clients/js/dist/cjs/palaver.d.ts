@@ -135,6 +135,6 @@ export declare class Palaver extends Emitter<ClientEvents> {
      * PeerRefused. Return a function that removes the method.
      */
     answer(method: string, handler: Answering): () => void;
-    /** Leave the room and close the client. Never rejects. */
+    /** Leave the room and close the client, after up to 2 s for calls that wait for their turn. Never rejects. */
     leave(): Promise<void>;
 }

@@ -28,6 +28,7 @@ const MEDIA_SETUP = ["sdpOffer", "createProducer", "createConsumer", "resumeCons
 const MEDIA_SETUP_MS = 60_000;
 const SMALL_JOIN_BYTES = 4096 - 128;
 const KEEP_WAITING_MS = 60_000;
+const LEAVE_MS = 2000;
 const PEER_REQUEST_MS = 10_000;
 const UNAUTHENTICATED = [4501, 4505];
 const OVERSIZED = [1009, 4409];
@@ -178,8 +179,11 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         return () => void this.#peerRequests.methods.delete(method);
     }
     async leave() {
+        const backlog = this.state === "joined" && this.#requests.drain();
+        if (backlog)
+            await Promise.race([backlog, this.#sleep(LEAVE_MS)]).catch(() => { });
         if (this.state === "joined")
-            await this.call("leave", {}, { timeoutMs: 2000 }).catch(() => { });
+            await this.call("leave", {}, { timeoutMs: LEAVE_MS }).catch(() => { });
         else
             this.#sendLeave();
         this.#end(new palaver_errors_js_1.ConnectionLost(1000, "you left"));

@@ -93,6 +93,11 @@ export class PendingRequests {
             this.#advance(queue, request);
         });
     }
+    /** Return a promise for the end of the calls to the room, or null if none waits for its turn. */
+    drain() {
+        const [queue] = this.#queues;
+        return queue.requests.every(isSent) ? null : new Promise((resolve) => (queue.onEmpty = resolve));
+    }
     /** Put the repetitions of acknowledged messages ahead of all waiting requests. */
     repeatMessages(repetitions, timeoutMs) {
         let repetition = 0;
@@ -147,6 +152,8 @@ export class PendingRequests {
         queue.bytes -= request.bytes;
         if (queue.requests.length === 0)
             [queue.window, queue.refusal] = [MAX_WINDOW, undefined];
+        if (queue.requests.length === 0)
+            queue.onEmpty?.();
         request.cancelTimeout?.();
         clearTimeout(request.pause);
         return request;

@@ -110,6 +110,10 @@ class Page {
     this.#request(call, undefined, () => this.client.call("updatePeer", { attributes: { step: String(call) } }));
   }
 
+  leave() {
+    void this.client.leave();
+  }
+
   refuse_description() {
     refusing.add(person.getStore());
   }

@@ -113,6 +113,9 @@ class Robot:
     def update(self, call: int) -> None:
         self._start(self._request(call, partial(self._client.call, "updatePeer", attributes={"step": str(call)})))
 
+    def leave(self) -> None:
+        self._start(self._client.leave())
+
     def refuse_description(self) -> None:
         transports.refusing.add(person.get())
 
