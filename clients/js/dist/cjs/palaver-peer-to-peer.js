@@ -124,13 +124,15 @@ class PeerToPeerCall extends palaver_call_js_1.Call {
         this.checkBlocked();
     }
     #connectAll(fresh) {
-        for (const peer of [...this.#peers.keys()])
-            if (fresh || !this.client.peers.has(peer))
-                this.#followIdentity(peer);
+        const changed = [...this.#peers].filter(([peer]) => fresh || !this.client.peers.has(peer));
+        for (const [peer] of changed)
+            this.#followIdentity(peer);
+        const returned = new Set(fresh ? [] : changed.map(([, remote]) => remote));
         for (const local of fresh ? this.local.values() : [])
             local.producer = "";
         for (const peer of this.client.peers.keys())
-            this.#remotePeer(peer).connect();
+            if (!returned.has(this.#remotePeer(peer)))
+                this.#remotePeer(peer).connect();
         if (fresh)
             void this.publish({});
     }

@@ -137,13 +137,16 @@ export class PeerToPeerCall extends Call {
     }
     /** Send an offer to each peer without a working connection. In a new session (`fresh`), renegotiate the working ones, too. */
     #connectAll(fresh) {
-        for (const peer of [...this.#peers.keys()])
-            if (fresh || !this.client.peers.has(peer))
-                this.#followIdentity(peer);
+        const changed = [...this.#peers].filter(([peer]) => fresh || !this.client.peers.has(peer));
+        for (const [peer] of changed)
+            this.#followIdentity(peer);
+        // If only the peer has a new session, that peer offers. A glare could cost the connection.
+        const returned = new Set(fresh ? [] : changed.map(([, remote]) => remote));
         for (const local of fresh ? this.local.values() : [])
             local.producer = "";
         for (const peer of this.client.peers.keys())
-            this.#remotePeer(peer).connect();
+            if (!returned.has(this.#remotePeer(peer)))
+                this.#remotePeer(peer).connect();
         if (fresh)
             void this.publish({});
     }
