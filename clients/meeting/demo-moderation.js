@@ -109,6 +109,8 @@ async function confirmRemoval(client, { peer, identity, name }) {
   const dialog = $("remove");
   $("remove-title").textContent = translate("remove.title", { name: name || identity });
   $("remove-for-today").checked = $("remove-messages").checked = false;
+  // The node does not know the role of a peer without a session.
+  $("remove-for-today").disabled = client.peers.get(peer)?.seatlessMs !== undefined && client.you?.role !== "owner";
   dialog.returnValue = "";
   dialog.showModal();
   await new Promise((closed) => dialog.addEventListener("close", closed, { once: true }));

@@ -124,7 +124,7 @@ export function missingMedia({ missing }: Participant, isScreen: boolean): "unhe
 
 /** Return the initials that a page shows in place of a video. */
 export function initials(name: string): string {
-  const words = name.split(/[\s._-]+/u).filter(Boolean);
+  const words = name.split(/[\s._()-]+/u).filter(Boolean);
   return words.slice(0, 2).map((word) => [...word][0]?.toLocaleUpperCase()).join("") || "?";
 }
 

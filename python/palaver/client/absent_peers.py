@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Any, Final
+from typing import Any, Final, Protocol
 
 from palaver.client.errors import ClientError
 from palaver.client.events import Event
@@ -20,6 +20,14 @@ SEATLESS_SECONDS: Final = 120.0
 peer."""
 
 
+class Calls(Protocol):
+    """Part of `PeerCalls` that `AbsentPeers` uses."""
+
+    def is_connected(self, peer: str) -> bool: ...
+
+    def set_muted(self, sources: Mapping[str, Sequence[str]]) -> None: ...
+
+
 @dataclass(eq=False, repr=False)
 class AbsentPeers:
     """Keeper of absent peers, which asks the node to keep their seats.
@@ -29,7 +37,7 @@ class AbsentPeers:
     """
 
     room: Room
-    is_connected: Callable[[str], bool]
+    calls: Calls
     is_joined: Callable[[], bool]
     call: Callable[[str, dict[str, Any], float], Awaitable[dict[str, Any]]]
     handle_event: Callable[[Event], None]
@@ -38,7 +46,7 @@ class AbsentPeers:
     """Peers that the node has refused to keep in its latest reply."""
 
     def __post_init__(self) -> None:
-        self.room.may_stay = lambda peer: peer not in self._refused and self.is_connected(peer)
+        self.room.may_stay = lambda peer: peer not in self._refused and self.calls.is_connected(peer)
 
     async def run(self) -> None:
         """Report the absent peers regularly. Must start again after each join, so that a kick finds them at once."""
@@ -56,10 +64,12 @@ class AbsentPeers:
                 self.handle_event(self.room.departure_of(peer))
 
     async def _ask_node(self) -> None:
-        absent = [peer for peer in self.room.peers.values() if peer.suspended and self.is_connected(peer.id)]
+        absent = [peer for peer in self.room.peers.values() if peer.suspended and self.calls.is_connected(peer.id)]
         del absent[MAX_ABSENT_PEERS:]
         peers = [{"peer": peer.id, "identity": peer.identity, "joinedAt": peer.joined_at} for peer in absent]
-        kept = (await self.call("keepPeers", {"peers": peers}, KEEP_SECONDS))["kept"] if peers else {}
+        reply = await self.call("keepPeers", {"peers": peers}, KEEP_SECONDS) if peers else {"kept": {}}
+        kept = reply["kept"]
+        self.calls.set_muted({peer.id: reply.get("muted", ()) for peer in absent})
         self._refused = {peer.id for peer in absent} - kept.keys()
         for peer in [*self.room.seatless]:
             if peer in self._refused:

@@ -299,7 +299,7 @@ class Client:
     def _start_media_watches(self) -> None:
         if self._media is not None and self._session.room is not None:
             self._watch_absences()
-            self._session.keep_peers(self._session.room, self._media.calls.is_connected)
+            self._session.keep_peers(self._session.room, self._media.calls)
 
     async def _hang_up_at_end(self, media: MediaController) -> None:
         """End the calls with the session. Peers who cannot hear of its end from a node notice it only by this."""

@@ -107,6 +107,7 @@ class PeerCall:
         self._media = media
         self._on_close = drop
         self._is_suspended = False
+        self._muted: Sequence[str] = ()
         self._sent: list[_SentTrack] = []
         self._early_candidates: list[_Candidate] = []
         self._problem = ""
@@ -239,6 +240,12 @@ class PeerCall:
         self._is_suspended = is_suspended
         for sent in self._sent:
             self._forward(sent)
+
+    def set_muted(self, sources: Sequence[str]) -> None:
+        """Stop sending the local tracks of these sources, and resume the others."""
+        if {*sources} != {*self._muted}:
+            self._muted = sources
+            self.set_suspended(self._is_suspended)
 
     async def is_alive(self) -> bool:
         """Return False if the call is open but its connection fails an ICE connectivity check."""
@@ -557,10 +564,10 @@ class PeerCall:
                 self._forward(sent)
 
     def _forward(self, sent: _SentTrack) -> None:
-        """Read a track that has a sender, and forward its frames unless the call is suspended."""
+        """Read a track that has a sender, and forward its frames unless the call is suspended or the source muted."""
         if sent.outlet is not None:
             self._media.local_tracks.plug(sent.track, sent.outlet)
-            if self._is_suspended:
+            if self._is_suspended or _SOURCES[sent.track.kind][0] in self._muted:
                 self._media.local_tracks.unplug(sent.track, sent.outlet)
 
     def _detach_track(self, sent: _SentTrack) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 from aiortc import MediaStreamTrack
 
@@ -89,6 +89,11 @@ class PeerCalls:
 
     def is_connected(self, peer: str) -> bool:
         return peer in self._negotiators and self._negotiators[peer].call.is_working
+
+    def set_muted(self, sources: Mapping[str, Sequence[str]]) -> None:
+        """Stop sending these sources, by peer id, and resume all others. Receivers enforce mutes, but an absent one cannot."""
+        for peer, call in self.open.items():
+            call.set_muted(sources.get(peer, ()))
 
     def set_suspended(self, is_suspended: bool) -> None:
         """Stop or resume sending in all calls."""

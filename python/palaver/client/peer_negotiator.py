@@ -138,6 +138,8 @@ class PeerNegotiator:
         """Report an unforeseen error of a step, and offer a new connection after a pause unless the present one works."""
         if self.call.ended.is_set():
             return
+        if self.call.is_hung_up:  # the error is only a consequence
+            return await self.call.close()
         _log.warning("the negotiation with %s failed", self.call.peer, exc_info=error)
         self.call.report_problem(f"the negotiation failed: {_describe(error)}")
         self._settle_first_offer(error)

@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal
 
-from palaver.client.absent_peers import AbsentPeers
+from palaver.client.absent_peers import AbsentPeers, Calls
 from palaver.client.codec import Codec, Encoding, Message
 from palaver.client.credentials import Credentials, Token
 from palaver.client.errors import ClientError, ConnectionLost, RequestRefused, RequestTimeout, SessionLost
@@ -659,9 +659,9 @@ class Session:
                 self._emit(room.departure_of(peer))
         return is_new
 
-    def keep_peers(self, room: Room, is_connected: Callable[[str], bool]) -> None:
-        """Keep peers in the room who lose their node while `is_connected` is true."""
-        self._absent_peers = AbsentPeers(room, is_connected, lambda: self.state == "joined", self.call, self._emit)
+    def keep_peers(self, room: Room, calls: Calls) -> None:
+        """Keep peers in the room who lose their node while their calls work."""
+        self._absent_peers = AbsentPeers(room, calls, lambda: self.state == "joined", self.call, self._emit)
         self.start_once("absent peers", self._absent_peers.run)
 
     def _follow_move(self, event: Event) -> None:

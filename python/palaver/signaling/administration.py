@@ -684,14 +684,16 @@ def _check_version(room: Room, expected: int | None) -> None:
         raise ProtocolError("conflict", "the room has changed meanwhile", version=room.version)
 
 
-def _find_seatless(room: Room, params: KickUser, actor: Principal) -> str | None:
-    """Return the identity of a kick's target if `keepPeers` has reported the target as a peer without a session.
+def _reported_identity(room: Room, actor: Principal, peer: str) -> str | None:
+    """Return the identity of a peer without a session, by the actor's own `keepPeers`. Other reports could divert an action."""
+    reporter = room.participants.get(actor.peer)
+    return None if reporter is None else (reporter.seatless_peers or {}).get(peer)
 
-    A peer id counts only by the actor's own report, or another participant could divert the kick.
-    """
+
+def _find_seatless(room: Room, params: KickUser, actor: Principal) -> str | None:
+    """Return the identity of a kick's target if `keepPeers` has reported the target as a peer without a session."""
     if params.peer is not None:
-        reporter = room.participants.get(actor.peer)
-        return None if reporter is None else (reporter.seatless_peers or {}).get(params.peer)
+        return _reported_identity(room, actor, params.peer)
     if params.identity in room.peer_of:
         return None
     reports = (participant.seatless_peers or {} for participant in room.dispatcher.outside_audience())
@@ -853,6 +855,9 @@ def _resolve_targets(
         return [_MuteScope(room.participants[producer.peer], [producer], (producer.source,))], {}
     if target.peer is not None:
         owner = room.participants.get(target.peer)
+        if owner is None and (identity := _reported_identity(room, actor, target.peer)):
+            _require_control(actor, target.peer)
+            return [], mute_values(room.mutes, identity, sources_of(target.source), is_muted=muting)
         if owner is None:
             raise ProtocolError("not_found", "there is no such peer", path="$.target.peer")
         _require_control(actor, owner.peer)

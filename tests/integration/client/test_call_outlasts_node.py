@@ -72,6 +72,21 @@ async def test_kick_ends_the_call_and_the_session_of_a_peer_who_has_not_returned
             pass
 
 
+async def test_mutes_apply_in_both_directions_although_the_peer_does_not_hear_of_them(scene: SimpleNamespace) -> None:
+    async with connect(scene.node.url, scene.node.token("olga", "r", role="owner")) as olga:
+        await olga.join("r")
+        await wait_until(lambda: scene.ada.media.calls.is_suspended, "Ada notices the stranger")
+        scene.ada.resume_sending()
+        await hear_each_other(scene)
+        clock = Sink(TestTone())
+        await olga.call("mute", target={"allExcept": [], "source": "microphone"})
+        await wait_until(lambda: scene.ada.room.peers[scene.call.peer].muted, "Ada learns of the mutes")
+        for sink in scene.sinks:
+            await sink.assert_no_frames(lambda: clock.frames)
+        await olga.call("unmute", target={"peer": scene.ada.room.you.id})
+        await scene.sinks[1].wait_for_frames()
+
+
 async def test_leave_without_a_node_ends_the_call(scene: SimpleNamespace) -> None:
     await scene.ben.leave()
     await wait_until(lambda: scene.call.ended.is_set() and not scene.ada.room.peers, "Ben is gone")

@@ -131,6 +131,18 @@ def test_peer_who_had_replaced_another_device_is_kept(stage, ada):
     assert keep(stage, ada, ben)
 
 
+def test_mute_and_unmute_find_a_peer_without_a_seat(stage, ada, seatless):
+    target = {"peer": seatless.peer, "source": "camera"}
+    cem = enter(stage, "cem")
+    keep(stage, cem, seatless)
+    with pytest.raises(Refusal, match="forbidden"):
+        cem.call("mute", target=target)
+    ada.call("mute", target=target)
+    assert keep(stage, cem, seatless) == {seatless.peer: ["camera"]}
+    ada.call("unmute", target=target)
+    assert keep(stage, cem, seatless) == {seatless.peer: []}
+
+
 def test_mute_of_everybody_reaches_a_peer_without_a_seat(stage, ada, seatless):
     ada.call("mute", target={"allExcept": [], "source": "microphone"})
     assert keep(stage, ada, seatless) == {seatless.peer: ["microphone"]}

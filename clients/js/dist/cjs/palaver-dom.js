@@ -111,7 +111,7 @@ function missingMedia({ missing }, isScreen) {
     return missing?.[isScreen ? "screen" : "camera"] && "unseen";
 }
 function initials(name) {
-    const words = name.split(/[\s._-]+/u).filter(Boolean);
+    const words = name.split(/[\s._()-]+/u).filter(Boolean);
     return words.slice(0, 2).map((word) => [...word][0]?.toLocaleUpperCase()).join("") || "?";
 }
 const ACTIVATIONS = ["touchend", "click", "keydown"];

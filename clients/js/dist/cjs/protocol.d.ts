@@ -618,6 +618,8 @@ export interface KeepPeers {
 export interface KeepPeersResult {
     /** Peers who may stay in the call, each with the sources that a moderator has muted. */
     kept: Record<string, ("camera" | "data" | "microphone" | "screen" | "screenAudio")[]>;
+    /** Your own muted sources. Absent peers do not hear of mutes. */
+    muted?: ("camera" | "data" | "microphone" | "screen" | "screenAudio")[] | undefined;
 }
 export interface KickUser {
     peer?: string | null | undefined;

@@ -111,7 +111,7 @@ export function missingMedia({ missing }, isScreen) {
 }
 /** Return the initials that a page shows in place of a video. */
 export function initials(name) {
-    const words = name.split(/[\s._-]+/u).filter(Boolean);
+    const words = name.split(/[\s._()-]+/u).filter(Boolean);
     return words.slice(0, 2).map((word) => [...word][0]?.toLocaleUpperCase()).join("") || "?";
 }
 /**

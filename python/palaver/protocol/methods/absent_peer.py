@@ -30,3 +30,4 @@ class KeepPeersResult(Result):
         dict[str, list[Source]],
         Meta(description="Peers who may stay in the call, each with the sources that a moderator has muted."),
     ]
+    muted: Annotated[list[Source], Meta(description="Your own muted sources. Absent peers do not hear of mutes.")] = []

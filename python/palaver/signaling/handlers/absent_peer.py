@@ -50,7 +50,8 @@ class AbsentPeerHandler:
             elif absent.peer not in room.participants and not self._is_excluded(room.id, absent):
                 kept[absent.peer] = seatless[absent.peer] = absent.identity
         caller.seatless_peers = seatless
-        return KeepPeersResult({peer: [*room.mutes.muted_sources(identity)] for peer, identity in kept.items()})
+        muted = room.mutes.muted_sources
+        return KeepPeersResult({peer: [*muted(identity)] for peer, identity in kept.items()}, [*muted(caller.identity)])
 
     def _keep_seat(self, seat: Participant, now: float) -> bool:
         """Extend the grace period of a suspended participant. Return False if the participant's token has expired."""
