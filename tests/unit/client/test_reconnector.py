@@ -193,7 +193,7 @@ async def test_waiting_join_honours_retry_after(node: ScriptedNode, header: str,
 async def test_offer_is_repeated_after_a_timeout_of_the_media_node(
     node: ScriptedNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("palaver.client.session.OFFER_RETRY_SECONDS", 0.001)
+    monkeypatch.setattr("palaver.client.pending_requests.OFFER_RETRY_SECONDS", 0.001)
     answers = iter([Refusal("timeout", "same"), {"sdp": "answer"}])
     node.answers["sdpOffer"] = lambda params: next(answers)
     async with node.client() as client:
