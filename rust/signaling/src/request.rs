@@ -7,6 +7,7 @@ use crate::fast_path_parser::FastPathParser;
 const MAX_ID_NUMBER: u64 = i64::MAX as u64;
 const MAX_ID_CHARACTERS: usize = 64;
 const MAX_NAME: usize = 128;
+const MAX_QUEUE: u64 = 7;
 
 /// Id of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,6 +23,8 @@ pub enum RequestId<'a> {
 pub(crate) struct JsonRpcEnvelopeFields<'a> {
     version: Option<()>,
     id: Option<RequestId<'a>>,
+    /// Only validated, because a client with a stopped queue has no fast path.
+    queue: Option<u64>,
 }
 
 impl<'a> JsonRpcEnvelopeFields<'a> {
@@ -30,7 +33,8 @@ impl<'a> JsonRpcEnvelopeFields<'a> {
         match key {
             b"jsonrpc" => set_once(&mut self.version, (cursor.string()?.0 == b"2.0").then_some(())?),
             b"id" => set_once(&mut self.id, request_id(cursor)?),
-            b"traceparent" => None,
+            b"queue" => set_once(&mut self.queue, number_up_to(cursor, MAX_QUEUE)?),
+            b"restart" | b"traceparent" => None,
             _ => cursor.scalar(),
         }
     }
