@@ -1581,6 +1581,14 @@ class OfferAnswer:
     @property
     def is_open(self) -> bool:
         """Whether an offer is unanswered."""
+    @property
+    def offering_side(self) -> int | None:
+        """Peer whose offer is open: 0 for the smaller id, 1 for the larger."""
+    @property
+    def answering_side(self) -> int | None:
+        """Peer that has answered the latest offer, as in `offering_side`."""
+    def close_offer(self) -> None:
+        """Close an open offer without an answer."""
     progress: bytes
     """Serialized offer/answer state, which lets another node continue the negotiation. Setting bad bytes raises DecodeError."""
     has_early: bool

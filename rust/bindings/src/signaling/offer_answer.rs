@@ -45,6 +45,20 @@ impl OfferAnswer {
     }
 
     #[getter]
+    fn offering_side(&self) -> Option<usize> {
+        self.exchange.offerer.map(|side| side as usize)
+    }
+
+    #[getter]
+    fn answering_side(&self) -> Option<usize> {
+        self.exchange.answered.map(|(side, _)| side as usize)
+    }
+
+    const fn close_offer(&mut self) {
+        self.exchange.offerer = None;
+    }
+
+    #[getter]
     fn progress<'py>(&self, py: Python<'py>) -> Bound<'py, PyBytes> {
         PyBytes::new(py, &self.exchange.to_bytes())
     }
