@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import struct
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final, Literal, cast
@@ -65,11 +64,6 @@ answered, "returned" until the second peer has answered, otherwise empty."""
 MAX_STORED_SDP_BYTES: Final = 32 * 1024
 """Maximum size of an SDP that is stored for renegotiation, in bytes. A browser's SDP for camera and screen has about 15 KiB."""
 
-_PROGRESS: Final = struct.Struct("<5x?I10x?I5x")
-"""Optional sides of the open offer and of the latest answer in `OfferAnswer.progress` (rust/signaling/src/offer_answer.rs).
-Replicas of all releases share this layout."""
-_OFFERER_BYTES: Final = slice(5, 10)
-
 
 class FilteredSdp(Struct, frozen=True):
     """Original of an SDP from which forbidden media was removed before forwarding."""
@@ -113,14 +107,12 @@ class PeerConnection(OfferAnswer):
     @property
     def offerer(self) -> str | None:
         """Id of the peer whose offer is open."""
-        is_open, side, _, _ = _PROGRESS.unpack(self.progress)
-        return self.key[1:][side] if is_open else None
+        return None if (side := self.offering_side) is None else self.key[1 + side]
 
     @property
     def answerer(self) -> str | None:
         """Id of the peer that has answered the latest offer."""
-        _, _, is_answered, side = _PROGRESS.unpack(self.progress)
-        return self.key[1:][side] if is_answered else None
+        return None if (side := self.answering_side) is None else self.key[1 + side]
 
     def other_than(self, peer: str) -> str:
         return self.key[2] if self.key[1] == peer else self.key[1]
@@ -132,7 +124,8 @@ class PeerConnection(OfferAnswer):
         is then unchanged.
         """
         if self.asked_to_repeat == self.generation < generation:
-            self._close_offer()
+            self.close_offer()
+            self.mark_changed()
         outcome = self.take_offer(sender > receiver, generation)
         if outcome == "yields":
             raise ProtocolError(
@@ -176,12 +169,7 @@ class PeerConnection(OfferAnswer):
             raise stale_generation(self.generation)
         if generation > self.generation or (self.offerer or self.answerer or author) != author:
             raise ProtocolError("wrong_state", f"that peer has no offer or answer of generation {generation} to reject")
-        self._close_offer()
-
-    def _close_offer(self) -> None:
-        progress = bytearray(self.progress)
-        progress[_OFFERER_BYTES] = bytes(5)
-        self.progress = bytes(progress)
+        self.close_offer()
         self.mark_changed()
 
     def has_superseded(self, event: NegotiationEvent) -> bool:
