@@ -13,7 +13,7 @@ from harness.browsers.page_modules import needs_node
 from harness.histories.shipped import testbed as testbeds
 from harness.histories.shipped.history import Scenario
 from harness.histories.shipped.workload import LANGUAGES
-from palaver.signaling import message_handler
+from palaver.signaling import admission, message_handler
 
 pytestmark = [needs_node, pytest.mark.slow, pytest.mark.untimed]
 DELAY_SECONDS = 0.05
@@ -146,7 +146,10 @@ def test_request_above_the_limit_of_a_proxy_is_not_sent_again(talk: Talk, monkey
     assert "too_large" in talk.errors[large]
 
 
-def test_many_refused_requests_do_not_end_the_session(talk: Talk) -> None:
-    *refused, last = talk.call(*[("say", 20_000)] * 15, ("say", 10))
+def test_close_for_many_refused_requests_does_not_end_the_session(talk: Talk, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(admission, "ORDINARY_REFUSALS", frozenset())  # as at a node of 0.8
+    monkeypatch.setattr(admission, "MAX_ATTRIBUTES", 1)
+    *refused, last = talk.call(*[("update",)] * 15, ("say", 10))
     talk.wait(5.0)
     assert ([*talk.errors], talk.effects, talk.seen("ada", "closed")) == (refused, [last], [])
+    assert talk.seen("ada", "resumed")

@@ -281,7 +281,7 @@ class LimitSettings(Struct, frozen=True, forbid_unknown_fields=True):
         "Minimum time that events are kept for resumes; the maximum is twice as long. Below 2.5 × gateway.ping_ms plus "
         "rooms.grace_ms, some clients get a snapshot. More only costs memory.",
     ] = 60.0
-    errors_per_window: Annotated[Count, "Malformed or forbidden requests that close a connection (4505)."] = 10
+    errors_per_window: Annotated[Count, "Malformed requests and refused tokens that close a connection (4505)."] = 10
     error_window_seconds: Annotated[PositiveSeconds, "Window for errors_per_window."] = 10.0
     requests_per_second: Annotated[
         Count, "Sustained requests per connection, except candidates, statistics and pings."

@@ -524,9 +524,19 @@ CLIENT_ERRORS: Final = frozenset(
 )
 """Error reasons that count towards `limits.errors_per_window`, because the request is malformed or never permitted. Other errors
 do not count, because correct clients can get them, too."""
+ORDINARY_REFUSALS: Final = frozenset({"invalid_params", "too_large", "forbidden"})
+"""Client errors that do not count if a participant's request has passed the rate limits. A program's loop gets them, too, and a
+close would delay its valid requests."""
 
 MAX_REFUSALS: Final = 100
 """Consecutive requests over a rate limit after which the connection is closed with 4013."""
+
+
+def _is_tolerated(caller: ClientConnectionState, method: str, reason: str) -> bool:
+    if method.startswith("app."):  # during a deployment, a page may be newer than the node
+        return True
+    is_call = method in METHODS and method not in JOIN_METHODS and caller.session.state == "joined"
+    return is_call and reason in ORDINARY_REFUSALS
 
 
 class ClientErrorLimiter:
@@ -537,7 +547,8 @@ class ClientErrorLimiter:
         """Number of error replies by reason."""
         self._settings = settings
 
-    def count(self, caller: ClientConnectionState, error: ProtocolError, now: float, *, is_app: bool = False) -> None:
+    def count(self, caller: ClientConnectionState, error: ProtocolError, now: float, method: str = "") -> None:
+        """Count an error reply. `method` is empty for a request that could not be decoded."""
         self.by_reason[error.reason] = self.by_reason.get(error.reason, 0) + 1
         if isinstance(error, AppMethodError):
             return
@@ -546,7 +557,7 @@ class ClientErrorLimiter:
                 caller.refusals += 1
                 # The fast path would not reset `refusals`. A successful request in Python enables it again.
                 caller.connection.fast_path = None
-        elif error.reason in CLIENT_ERRORS and not is_app:  # during a deployment, a page may be newer than the node
+        elif error.reason in CLIENT_ERRORS and not _is_tolerated(caller, method, error.reason):
             begin = now - self._settings.limits.error_window_seconds
             caller.errors = [*(when for when in caller.errors if when > begin), now]
 

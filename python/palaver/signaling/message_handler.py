@@ -785,7 +785,7 @@ class SignalingMessageHandler:
         message.error_reason = error.reason
         if message.queue is not None:
             stop_queue(message.caller, message.queue, error)
-        self._error_limiter.count(message.caller, error, message.now, is_app=message.method.startswith("app."))
+        self._error_limiter.count(message.caller, error, message.now, message.method)
         self.refused_joins.record_failure(message, error)
         reply = None if message.id is UNSET else message.codec.failure(message.id, error)
         self._respond(message.caller, reply, message, batch)
