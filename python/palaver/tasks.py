@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import socket
+import sys
 import threading
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from contextlib import suppress
@@ -25,7 +26,15 @@ class TaskSet(set[asyncio.Task[Any]]):
         self._on_error = on_error
 
     def start(self, work: Coroutine[Any, Any, T], name: str) -> asyncio.Task[T]:
-        task = asyncio.create_task(work, name=name)
+        return self._keep(asyncio.create_task(work, name=name))
+
+    def start_now(self, work: Coroutine[Any, Any, T], name: str) -> asyncio.Task[T]:
+        """Start a task, and run it up to its first wait before returning. Python 3.11 can only start it in the next turn."""
+        if sys.version_info < (3, 12):
+            return self.start(work, name)
+        return self._keep(asyncio.Task(work, loop=asyncio.get_running_loop(), name=name, eager_start=True))
+
+    def _keep(self, task: asyncio.Task[T]) -> asyncio.Task[T]:
         self.add(task)
         task.add_done_callback(self._on_done)
         return task

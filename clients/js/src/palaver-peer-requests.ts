@@ -14,7 +14,7 @@ import type { SendMessage } from "./protocol.js";
 /** Topics of the room messages that carry requests and replies. These messages are not emitted as `message` events. */
 const REQUEST_TOPIC = "palaver.ask";
 const REPLY_TOPIC = "palaver.answer";
-/** Maximum number of incoming requests in progress. Further requests are refused with the reason `limit`. */
+/** Maximum number of handlers that run concurrently. Further requests are refused with the reason `limit`. */
 const MAX_RUNNING = 100;
 
 /** Handler for a method that other participants call with `ask`. Gets the params and the caller, and returns JSON or a promise of JSON. */
@@ -32,7 +32,7 @@ export class PeerRequests {
   readonly methods = new Map<string, Answering>();
   /** Sent requests that wait for a reply, by request id. */
   #pending = new Map<string, PendingRequest>();
-  #running = 0;
+  #running = new Set<unknown>();
 
   constructor(private readonly send: (message: SendMessage, options?: CallOptions) => Promise<unknown>) {}
 
@@ -45,7 +45,7 @@ export class PeerRequests {
       cancelTimeout = deadline(timeoutMs, () => reject(new PalaverError(`${method}: no answer in ${timeoutMs / 1000} s`, "timeout")));
       this.#pending.set(id, { peer, method, resolve, reject });
       this.#sendTo(peer, REQUEST_TOPIC, { id, method, params }, { timeoutMs }).catch((error) =>
-        reject(error.reason === "not_found" ? new PeerRefused("gone", `${method}: the peer has left`) : error));
+        reject(error.reason === "not_found" ? new PeerRefused("gone", `${method}: the peer has left`) : withoutEnvelope(method, error)));
     });
     return answer.finally(() => (cancelTimeout(), this.#pending.delete(id)));
   }
@@ -79,20 +79,34 @@ export class PeerRequests {
 
   async #runHandler(from: Peer, { id, method, params }: any): Promise<void> {
     const reply = (outcome: object) => this.#sendTo(from.peer, REPLY_TOPIC, { id, ...outcome });
-    this.#running++;
     try {
       const handler = this.methods.get(method);
       if (!handler) throw new PeerRefused("method_not_found", "the peer has no handler for this method");
-      if (this.#running > MAX_RUNNING) throw new PeerRefused("limit", "too many concurrent requests");
-      await reply({ result: (await handler(params, from)) ?? null });
+      if (this.#running.size >= MAX_RUNNING) throw new PeerRefused("limit", `the peer already runs ${MAX_RUNNING} handlers: await earlier answers`);
+      await reply({ result: (await this.#count(() => handler(params, from))) ?? null });
     } catch (error) {
       const refuse = (cause: unknown) => reply({ error: errorReply(method, cause) });
       // The data of a refusal may be no JSON, or too large. Any other failure means that the caller has left.
       await refuse(error).catch((cause) => (cause instanceof TypeError || cause.reason === "too_large") && refuse(cause)).catch(() => {});
-    } finally {
-      this.#running--;
     }
   }
+
+  /** Run a handler, and count it from the next turn: within a batch of events, not even an instant handler can finish. */
+  async #count(run: () => unknown): Promise<unknown> {
+    const timer = setTimeout(() => this.#running.add(run));
+    try {
+      return await run();
+    } finally {
+      clearTimeout(timer);
+      this.#running.delete(run);
+    }
+  }
+}
+
+/** Name the caller's method in the error about a value, in place of the message that carries the value. */
+function withoutEnvelope(method: string, error: unknown): unknown {
+  const [, place] = error instanceof TypeError ? error.message.split("sendMessage: params.data.") : [];
+  return place ? new TypeError(`${method}: ${place}`) : error;
 }
 
 /** Convert a handler's error into the reply for the caller. Unexpected errors are only logged, because their text may be private. */
@@ -100,6 +114,6 @@ function errorReply(method: string, error: unknown): object {
   if (error instanceof PeerRefused) return { reason: error.reason, message: error.message, data: error.data };
   if (error instanceof RequestRefused && error.reason === "too_large")
     return { reason: "too_large", message: "the answer is too large" };
-  console.error(`the answer to ${method} failed`, error);
+  console.error(`the answer to ${method} failed`, withoutEnvelope(method, error));
   return { reason: "internal", message: "the answer failed" };
 }

@@ -8,7 +8,7 @@
 
 import { deadline } from "./palaver-deadline.js";
 import { PalaverError, RequestRefused, type WireError } from "./palaver-errors.js";
-import { byteLength, encodeRequest } from "./palaver-text.js";
+import { byteLength, encodeRequest, toNodeJson } from "./palaver-text.js";
 import type { SendMessage, Verbs } from "./protocol.js";
 
 type Params<Verb> = Verb extends keyof Verbs ? Verbs[Verb]["params"] : object;
@@ -47,6 +47,8 @@ const WINDOW_BYTES = 128 * 1024;
 const MAX_BACKLOG_REQUESTS = 10_000;
 /** Maximum size of the requests of a queue, in bytes. The default rate limit passes them in half a minute. */
 const MAX_BACKLOG_BYTES = 8 << 20;
+/** Maximum size of the data of a message as JSON, in bytes. */
+const MAX_DATA_BYTES = 16 * 1024;
 /** Minimum pause of a queue after a refusal, in ms, in which other requests get their share of the rate limit. */
 const MIN_PAUSE_MS = 50;
 /** Delay before an offer is repeated that the media node has not answered in time, in ms. */
@@ -157,6 +159,9 @@ export class PendingRequests {
       const request: PendingRequest = { ...options, id, method, text, bytes: byteLength(text), queue, expiresAt, resolve: take, reject };
       const error = this.#checkSize(request);
       if (error) throw error;
+      const max = MAX_DATA_BYTES;
+      if (method === "sendMessage" && request.bytes > max && byteLength(toNodeJson([(params as SendMessage).data])) - "[]".length > max)
+        throw tooLarge(method, `a message can have at most ${max} bytes as JSON`, { path: "$.data", limit: { name: "dataBytes", max } });
       const isFull = queue.requests.length >= MAX_BACKLOG_REQUESTS || (queue.bytes && queue.bytes + request.bytes > MAX_BACKLOG_BYTES);
       if (isFull && options.repetition === undefined) {
         const message = `at most ${MAX_BACKLOG_REQUESTS} requests of 8 MiB in all can wait: await earlier ones`;

@@ -278,6 +278,7 @@ export class Palaver extends Emitter<ClientEvents> {
    */
   async say(data: unknown, { topic = "chat", ...delivery }: Saying = {}): Promise<string> {
     if (data === undefined) throw new TypeError("say: data is undefined, which JSON cannot carry: send null");
+    if (typeof delivery.to === "string" && delivery.to !== "moderators") throw new TypeError('say: `to` takes an array of peer ids, or "moderators"');
     const message = { topic, data, ...delivery, id: newId() };
     const isLossy = delivery.lossy && !delivery.keep && this.#room.acceptsMessage(delivery.to);
     if (isLossy && this.#unreliableChannel.send(message)) return message.id;

@@ -11,6 +11,7 @@
  * WebCrypto and fetch: Node, Deno, Bun and workers.
  */
 
+import { MAX_TIMER_MS } from "./palaver-deadline.js";
 import { PalaverError } from "./palaver-errors.js";
 import { decodeJwtPart, toJson, toWellFormed } from "./palaver-text.js";
 import type {
@@ -247,7 +248,7 @@ export class Admin {
       method,
       headers: { Authorization: `Bearer ${this.#token}`, "Content-Type": "application/json" },
       body: body ? toJson(body) : null,
-      signal: AbortSignal.timeout(this.#timeoutMs),
+      signal: this.#timeoutMs > MAX_TIMER_MS ? null : AbortSignal.timeout(this.#timeoutMs),
     };
     const [response, text] = await fetch(url, request)
       .then(async (response) => [response, await response.text()] as const)

@@ -246,6 +246,8 @@ class Client:
 
         Raise RequestRefused, for example if nobody in `to` is in the room, and TypeError for data that are not JSON.
         """
+        if isinstance(to, str) and to != "moderators":
+            raise TypeError('say: `to` takes a list of peer ids, or "moderators"')
         id = new_id()
         if lossy and not keep and self.room.can_send_message(to):
             params = {"topic": topic, "data": data, "lossy": True, "id": id}

@@ -77,10 +77,17 @@ def _children(value: Any) -> Iterable[tuple[str | int, Any]]:
         return enumerate(value)
     if isinstance(value, msgspec.Struct):
         return [field for field in msgspec.structs.asdict(value).items() if field[1] is not msgspec.UNSET]
-    if dataclasses.is_dataclass(value):
+    if dataclasses.is_dataclass(value) and not isinstance(value, type):
         return [(field.name, getattr(value, field.name)) for field in dataclasses.fields(value)]
     remedy = _REMEDIES.get(type(value), "convert it to text, a number, a list or a dict")
     raise _NotJsonError(f"is of type {type(value).__name__}, which JSON cannot carry: {remedy}")
+
+
+def _plain_value(value: str | int | float) -> str | int | float:
+    """Convert an instance of a subclass, such as `numpy.float64`, which msgspec does not encode."""
+    if isinstance(value, str):
+        return str.__str__(value)
+    return int(value) if isinstance(value, int) else float(value)
 
 
 class Message(msgspec.Struct, frozen=True):
@@ -97,7 +104,7 @@ class Codec:
     def __init__(self, encoding: Encoding) -> None:
         self.binary = encoding == "msgpack"
         library = msgspec.msgpack if self.binary else msgspec.json
-        self._encode = library.Encoder().encode
+        self._encode = library.Encoder(enc_hook=_plain_value).encode
         self._decode = library.Decoder(Message | list[Message]).decode
         self._decode_fields = library.Decoder(dict[str, msgspec.Raw]).decode
 
@@ -133,6 +140,10 @@ class Codec:
         except UnicodeEncodeError:
             message = self._encode(replace_surrogates_in_json(request))
         return message
+
+    def json_size(self, request: bytes) -> int:
+        """Return the size of the `data` of an encoded request as a node counts it: as JSON, in bytes."""
+        return len(msgspec.json.encode((self.decode(request)[0].params or {}).get("data")))
 
     def decode(self, data: bytes) -> list[Message]:
         """Decode one message or a batch. Raise ValueError for anything else."""

@@ -25,7 +25,7 @@ REQUEST_TOPIC: Final = "palaver.ask"
 ANSWER_TOPIC: Final = "palaver.answer"
 """Topics of the room messages that carry calls between participants and their answers. The application never sees them."""
 MAX_CONCURRENT_ANSWERS: Final = 100
-"""Maximum number of requests that are answered concurrently. Further ones are refused."""
+"""Maximum number of handlers that run concurrently. Further requests are refused."""
 
 MethodHandler = Callable[[Any, Peer], Any]
 """Method handler. Receives the params and the calling peer, and returns the answer or an awaitable."""
@@ -49,6 +49,7 @@ class PeerRequests:
         self.answer_tasks = TaskSet()
         """Tasks that answer requests of other participants."""
         self._pending: dict[str, _PendingPeerRequest] = {}
+        self._running_handlers = 0
 
     async def ask(self, room: Room, peer: str, method: str, params: Any, seconds: float) -> Any:
         if peer not in room.peers:
@@ -63,9 +64,10 @@ class PeerRequests:
                 return await request.answer
         except TimeoutError:
             raise RequestTimeout(f"{method}: no answer in {seconds:.3g} s") from None
-        except RequestRefused as error:
-            if error.reason == "not_found":
+        except (RequestRefused, TypeError) as error:
+            if isinstance(error, RequestRefused) and error.reason == "not_found":
                 raise PeerRefused("gone", f"{method}: the peer has left") from None
+            error.args = (f"{method}: {_without_envelope(error)}",)
             raise
         finally:
             del self._pending[id]
@@ -116,30 +118,33 @@ class PeerRequests:
     # --- requests of others ---
 
     def _start_answer(self, peer: Peer, request: dict[str, Any]) -> None:
-        is_busy = len(self.answer_tasks) >= MAX_CONCURRENT_ANSWERS
-        self.answer_tasks.start(self._answer(peer, request, is_busy), "answer")
+        """Start the handler at once, so that no listener of a later message overtakes it."""
+        self.answer_tasks.start_now(self._answer(peer, request), "answer")
 
-    async def _answer(self, peer: Peer, request: dict[str, Any], is_busy: bool) -> None:
-        id, outcome = request.get("id"), await self._call_handler(peer, request, is_busy)
+    async def _answer(self, peer: Peer, request: dict[str, Any]) -> None:
+        id, outcome = request.get("id"), await self._call_handler(peer, request)
         try:
             try:
                 await self._send(peer.id, ANSWER_TOPIC, {"id": id, **outcome}, None)
-            except (RequestRefused, TypeError, ValueError, RecursionError) as error:
-                if not isinstance(error, RequestRefused):
-                    _log.error("the answer to %s cannot be sent: %s", request.get("method"), error)
+            except Exception as error:
+                if not isinstance(error, ClientError):
+                    _log.error("the answer to %s cannot be sent: %s", request.get("method"), _without_envelope(error))
+                elif not isinstance(error, RequestRefused):
+                    raise
                 is_large = isinstance(error, RequestRefused) and error.reason == "too_large"
                 refusal = _error("too_large", "the answer is too large") if is_large else INTERNAL_ERROR
                 await self._send(peer.id, ANSWER_TOPIC, {"id": id, **refusal}, None)
         except ClientError as error:
             _log.debug("an answer could not be sent to %s: %s", peer.identity, error)
 
-    async def _call_handler(self, peer: Peer, request: dict[str, Any], is_busy: bool) -> dict[str, Any]:
+    async def _call_handler(self, peer: Peer, request: dict[str, Any]) -> dict[str, Any]:
         method = request.get("method")
         handler = self.handlers.get(method) if isinstance(method, str) else None
         if handler is None:
             return _error("method_not_found", "the peer has no handler for this method")
-        if is_busy:
-            return _error("limit", "too many concurrent requests")
+        if self._running_handlers >= MAX_CONCURRENT_ANSWERS:
+            return _error("limit", f"the peer already runs {MAX_CONCURRENT_ANSWERS} handlers: await earlier answers")
+        self._running_handlers += 1
         try:
             answer = handler(request.get("params"), peer)
             return {"result": await answer if inspect.isawaitable(answer) else answer}
@@ -148,6 +153,13 @@ class PeerRequests:
         except Exception:
             _log.exception("the answer to %s failed", method)
             return INTERNAL_ERROR
+        finally:
+            self._running_handlers -= 1
+
+
+def _without_envelope(error: Exception) -> str:
+    """Return the text of an error without the names of the message that carries a request or an answer."""
+    return str(error).removeprefix("sendMessage: ").removeprefix("params.data.")
 
 
 def _error(reason: str, message: str, data: Any = None) -> dict[str, Any]:

@@ -15,6 +15,7 @@ from typing import Any, Final
 
 from palaver.client.codec import Codec, Message, new_id
 from palaver.client.errors import ClientError, RequestRefused, RequestTimeout
+from palaver.protocol.methods.conversation import MAX_DATA
 
 SOCKET_BOUND_METHODS = frozenset({"auth", "join", "heartbeat", "leave"})
 """Methods whose pending requests fail with their socket instead of being sent again after a resume."""
@@ -147,7 +148,7 @@ class PendingRequests:
     async def run(self, request: PendingRequest) -> dict[str, Any]:
         """Send a request in its turn, and return its result. A cancelled request is not sent any more."""
         queue, size = request.queue, len(request.message)
-        if error := self._check_size(request):
+        if error := self._check_size(request) or self._check_data_size(request):
             raise error
         if len(queue.requests) >= MAX_BACKLOG_REQUESTS or (queue.size and queue.size + size > MAX_BACKLOG_BYTES):
             rule = f"at most {MAX_BACKLOG_REQUESTS} requests of 8 MiB in all can wait: await earlier ones"
@@ -223,6 +224,13 @@ class PendingRequests:
         text = f"the request has {size} bytes, but the node takes at most {self.max_bytes}"
         data = {"reason": "too_large", "limit": {"name": "messageBytes", "max": self.max_bytes}}
         return RequestRefused(request.method, -32015, text, data)
+
+    def _check_data_size(self, request: PendingRequest) -> RequestRefused | None:
+        may_exceed = request.method == "sendMessage" and (self._codec.binary or len(request.message) > MAX_DATA)
+        if not may_exceed or self._codec.json_size(request.message) <= MAX_DATA:
+            return None
+        data = {"reason": "too_large", "path": "$.data", "limit": {"name": "dataBytes", "max": MAX_DATA}}
+        return RequestRefused(request.method, -32015, f"a message can have at most {MAX_DATA} bytes as JSON", data)
 
     def _add(self, request: PendingRequest, index: int) -> None:
         self._pending[request.id] = request

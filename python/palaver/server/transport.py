@@ -16,6 +16,8 @@ from palaver.net.outgoing import Proxy, RequestFailed, default_trust, explain_fa
 
 PROXY_STATUSES: Final = (407, 502)
 """HTTP statuses with which proxies report that a request has not reached its server."""
+MAX_SECONDS: Final = 2**31 // 1000
+"""Longest timeout that sockets accept on every platform, in seconds: 24 days."""
 MAX_REQUESTS: Final = 11
 """Maximum number of requests in a chain of redirects, as in urllib."""
 _REDIRECT_STATUSES: Final = (301, 302, 303, 307, 308)
@@ -87,7 +89,9 @@ def _open(request: Request, timeout: float, trust: ssl.SSLContext | None, *handl
     proxies = _EnvironmentProxyHandler()
     trust = trust or default_trust()  # urllib would load the authorities for each request, even for http://
     try:
-        return build_opener(proxies, HTTPSHandler(context=trust), *handlers).open(request, timeout=timeout)
+        return build_opener(proxies, HTTPSHandler(context=trust), *handlers).open(
+            request, timeout=min(timeout, MAX_SECONDS)
+        )
     except OSError as error:
         if proxies.proxy is None or (isinstance(error, HTTPError) and error.code not in PROXY_STATUSES):
             raise

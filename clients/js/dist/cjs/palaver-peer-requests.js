@@ -11,7 +11,7 @@ class PeerRequests {
     send;
     methods = new Map();
     #pending = new Map();
-    #running = 0;
+    #running = new Set();
     constructor(send) {
         this.send = send;
     }
@@ -25,7 +25,7 @@ class PeerRequests {
         const answer = new Promise((resolve, reject) => {
             cancelTimeout = (0, palaver_deadline_js_1.deadline)(timeoutMs, () => reject(new palaver_errors_js_1.PalaverError(`${method}: no answer in ${timeoutMs / 1000} s`, "timeout")));
             this.#pending.set(id, { peer, method, resolve, reject });
-            this.#sendTo(peer, REQUEST_TOPIC, { id, method, params }, { timeoutMs }).catch((error) => reject(error.reason === "not_found" ? new palaver_errors_js_1.PeerRefused("gone", `${method}: the peer has left`) : error));
+            this.#sendTo(peer, REQUEST_TOPIC, { id, method, params }, { timeoutMs }).catch((error) => reject(error.reason === "not_found" ? new palaver_errors_js_1.PeerRefused("gone", `${method}: the peer has left`) : withoutEnvelope(method, error)));
         });
         return answer.finally(() => (cancelTimeout(), this.#pending.delete(id)));
     }
@@ -59,30 +59,40 @@ class PeerRequests {
     }
     async #runHandler(from, { id, method, params }) {
         const reply = (outcome) => this.#sendTo(from.peer, REPLY_TOPIC, { id, ...outcome });
-        this.#running++;
         try {
             const handler = this.methods.get(method);
             if (!handler)
                 throw new palaver_errors_js_1.PeerRefused("method_not_found", "the peer has no handler for this method");
-            if (this.#running > MAX_RUNNING)
-                throw new palaver_errors_js_1.PeerRefused("limit", "too many concurrent requests");
-            await reply({ result: (await handler(params, from)) ?? null });
+            if (this.#running.size >= MAX_RUNNING)
+                throw new palaver_errors_js_1.PeerRefused("limit", `the peer already runs ${MAX_RUNNING} handlers: await earlier answers`);
+            await reply({ result: (await this.#count(() => handler(params, from))) ?? null });
         }
         catch (error) {
             const refuse = (cause) => reply({ error: errorReply(method, cause) });
             await refuse(error).catch((cause) => (cause instanceof TypeError || cause.reason === "too_large") && refuse(cause)).catch(() => { });
         }
+    }
+    async #count(run) {
+        const timer = setTimeout(() => this.#running.add(run));
+        try {
+            return await run();
+        }
         finally {
-            this.#running--;
+            clearTimeout(timer);
+            this.#running.delete(run);
         }
     }
 }
 exports.PeerRequests = PeerRequests;
+function withoutEnvelope(method, error) {
+    const [, place] = error instanceof TypeError ? error.message.split("sendMessage: params.data.") : [];
+    return place ? new TypeError(`${method}: ${place}`) : error;
+}
 function errorReply(method, error) {
     if (error instanceof palaver_errors_js_1.PeerRefused)
         return { reason: error.reason, message: error.message, data: error.data };
     if (error instanceof palaver_errors_js_1.RequestRefused && error.reason === "too_large")
         return { reason: "too_large", message: "the answer is too large" };
-    console.error(`the answer to ${method} failed`, error);
+    console.error(`the answer to ${method} failed`, withoutEnvelope(method, error));
     return { reason: "internal", message: "the answer failed" };
 }

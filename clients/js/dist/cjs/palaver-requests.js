@@ -13,6 +13,7 @@ const MAX_WINDOW = 64;
 const WINDOW_BYTES = 128 * 1024;
 const MAX_BACKLOG_REQUESTS = 10_000;
 const MAX_BACKLOG_BYTES = 8 << 20;
+const MAX_DATA_BYTES = 16 * 1024;
 const MIN_PAUSE_MS = 50;
 const OFFER_RETRY_MS = 1000;
 const REPLY_MS = 2000;
@@ -58,6 +59,9 @@ class PendingRequests {
             const error = this.#checkSize(request);
             if (error)
                 throw error;
+            const max = MAX_DATA_BYTES;
+            if (method === "sendMessage" && request.bytes > max && (0, palaver_text_js_1.byteLength)((0, palaver_text_js_1.toNodeJson)([params.data])) - "[]".length > max)
+                throw tooLarge(method, `a message can have at most ${max} bytes as JSON`, { path: "$.data", limit: { name: "dataBytes", max } });
             const isFull = queue.requests.length >= MAX_BACKLOG_REQUESTS || (queue.bytes && queue.bytes + request.bytes > MAX_BACKLOG_BYTES);
             if (isFull && options.repetition === undefined) {
                 const message = `at most ${MAX_BACKLOG_REQUESTS} requests of 8 MiB in all can wait: await earlier ones`;

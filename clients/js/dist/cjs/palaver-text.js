@@ -1,6 +1,7 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.byteLength = exports.toJson = exports.toWellFormed = void 0;
+exports.toNodeJson = toNodeJson;
 exports.encodeRequest = encodeRequest;
 exports.decodeJwtPart = decodeJwtPart;
 const toWellFormed = (text) => text.replace(/\p{Surrogate}/gu, "\ufffd");
@@ -41,11 +42,17 @@ function findNonJson(value, depth) {
 }
 const toJson = (value) => JSON.stringify(value).replace(/\\(?:ud[89a-f]..|.)/g, (escape) => (escape.length > 2 ? "\ufffd" : escape));
 exports.toJson = toJson;
+function toNodeJson(value) {
+    const text = (0, exports.toJson)(value);
+    if (!/\d{19}|e\+|\.0{5}/.test(text))
+        return text;
+    return text.replace(/"(?:[^"\\]+|\\.)*"|\d[\d.e+-]*/g, (token) => +token >= 2 ** 63 || (+token && +token < 1e-5) ? (+token).toExponential().replace("+", "") : token);
+}
 function encodeRequest(method, params, envelope) {
     const found = findNonJson(params, 0);
     if (found)
         throw new TypeError(`${method}: params${found}`);
-    return (0, exports.toJson)({ jsonrpc: "2.0", ...envelope, method, params });
+    return toNodeJson({ jsonrpc: "2.0", ...envelope, method, params });
 }
 const byteLength = (text) => (/[^\0-\x7f]/.test(text) ? new Blob([text]).size : text.length);
 exports.byteLength = byteLength;

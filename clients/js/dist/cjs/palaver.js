@@ -152,6 +152,8 @@ class Palaver extends palaver_emitter_js_1.Emitter {
     async say(data, { topic = "chat", ...delivery } = {}) {
         if (data === undefined)
             throw new TypeError("say: data is undefined, which JSON cannot carry: send null");
+        if (typeof delivery.to === "string" && delivery.to !== "moderators")
+            throw new TypeError('say: `to` takes an array of peer ids, or "moderators"');
         const message = { topic, data, ...delivery, id: (0, palaver_requests_js_1.newId)() };
         const isLossy = delivery.lossy && !delivery.keep && this.#room.acceptsMessage(delivery.to);
         if (isLossy && this.#unreliableChannel.send(message))

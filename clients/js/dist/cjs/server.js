@@ -5,6 +5,7 @@ exports.makeToken = makeToken;
 exports.readToken = readToken;
 exports.readQuestion = readQuestion;
 exports.readWebhook = readWebhook;
+const palaver_deadline_js_1 = require("./palaver-deadline.js");
 const palaver_errors_js_1 = require("./palaver-errors.js");
 const palaver_text_js_1 = require("./palaver-text.js");
 exports.LEEWAY_SECONDS = 60;
@@ -118,7 +119,7 @@ class Admin {
             method,
             headers: { Authorization: `Bearer ${this.#token}`, "Content-Type": "application/json" },
             body: body ? (0, palaver_text_js_1.toJson)(body) : null,
-            signal: AbortSignal.timeout(this.#timeoutMs),
+            signal: this.#timeoutMs > palaver_deadline_js_1.MAX_TIMER_MS ? null : AbortSignal.timeout(this.#timeoutMs),
         };
         const [response, text] = await fetch(url, request)
             .then(async (response) => [response, await response.text()])

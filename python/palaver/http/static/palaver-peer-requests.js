@@ -10,7 +10,7 @@ import { newId } from "./palaver-requests.js";
 /** Topics of the room messages that carry requests and replies. These messages are not emitted as `message` events. */
 const REQUEST_TOPIC = "palaver.ask";
 const REPLY_TOPIC = "palaver.answer";
-/** Maximum number of incoming requests in progress. Further requests are refused with the reason `limit`. */
+/** Maximum number of handlers that run concurrently. Further requests are refused with the reason `limit`. */
 const MAX_RUNNING = 100;
 export class PeerRequests {
     send;
@@ -18,7 +18,7 @@ export class PeerRequests {
     methods = new Map();
     /** Sent requests that wait for a reply, by request id. */
     #pending = new Map();
-    #running = 0;
+    #running = new Set();
     constructor(send) {
         this.send = send;
     }
@@ -32,7 +32,7 @@ export class PeerRequests {
         const answer = new Promise((resolve, reject) => {
             cancelTimeout = deadline(timeoutMs, () => reject(new PalaverError(`${method}: no answer in ${timeoutMs / 1000} s`, "timeout")));
             this.#pending.set(id, { peer, method, resolve, reject });
-            this.#sendTo(peer, REQUEST_TOPIC, { id, method, params }, { timeoutMs }).catch((error) => reject(error.reason === "not_found" ? new PeerRefused("gone", `${method}: the peer has left`) : error));
+            this.#sendTo(peer, REQUEST_TOPIC, { id, method, params }, { timeoutMs }).catch((error) => reject(error.reason === "not_found" ? new PeerRefused("gone", `${method}: the peer has left`) : withoutEnvelope(method, error)));
         });
         return answer.finally(() => (cancelTimeout(), this.#pending.delete(id)));
     }
@@ -69,24 +69,36 @@ export class PeerRequests {
     }
     async #runHandler(from, { id, method, params }) {
         const reply = (outcome) => this.#sendTo(from.peer, REPLY_TOPIC, { id, ...outcome });
-        this.#running++;
         try {
             const handler = this.methods.get(method);
             if (!handler)
                 throw new PeerRefused("method_not_found", "the peer has no handler for this method");
-            if (this.#running > MAX_RUNNING)
-                throw new PeerRefused("limit", "too many concurrent requests");
-            await reply({ result: (await handler(params, from)) ?? null });
+            if (this.#running.size >= MAX_RUNNING)
+                throw new PeerRefused("limit", `the peer already runs ${MAX_RUNNING} handlers: await earlier answers`);
+            await reply({ result: (await this.#count(() => handler(params, from))) ?? null });
         }
         catch (error) {
             const refuse = (cause) => reply({ error: errorReply(method, cause) });
             // The data of a refusal may be no JSON, or too large. Any other failure means that the caller has left.
             await refuse(error).catch((cause) => (cause instanceof TypeError || cause.reason === "too_large") && refuse(cause)).catch(() => { });
         }
+    }
+    /** Run a handler, and count it from the next turn: within a batch of events, not even an instant handler can finish. */
+    async #count(run) {
+        const timer = setTimeout(() => this.#running.add(run));
+        try {
+            return await run();
+        }
         finally {
-            this.#running--;
+            clearTimeout(timer);
+            this.#running.delete(run);
         }
     }
+}
+/** Name the caller's method in the error about a value, in place of the message that carries the value. */
+function withoutEnvelope(method, error) {
+    const [, place] = error instanceof TypeError ? error.message.split("sendMessage: params.data.") : [];
+    return place ? new TypeError(`${method}: ${place}`) : error;
 }
 /** Convert a handler's error into the reply for the caller. Unexpected errors are only logged, because their text may be private. */
 function errorReply(method, error) {
@@ -94,6 +106,6 @@ function errorReply(method, error) {
         return { reason: error.reason, message: error.message, data: error.data };
     if (error instanceof RequestRefused && error.reason === "too_large")
         return { reason: "too_large", message: "the answer is too large" };
-    console.error(`the answer to ${method} failed`, error);
+    console.error(`the answer to ${method} failed`, withoutEnvelope(method, error));
     return { reason: "internal", message: "the answer failed" };
 }

@@ -40,12 +40,19 @@ function findNonJson(value, depth) {
 }
 /** Encode a value as JSON with lone surrogates replaced. `JSON.stringify` writes them as `\ud800` to `\udfff`, which few parsers accept. */
 export const toJson = (value) => JSON.stringify(value).replace(/\\(?:ud[89a-f]..|.)/g, (escape) => (escape.length > 2 ? "\ufffd" : escape));
+/** Encode a value with its numbers as a node writes them, so that both count the same size. A node takes no integer beyond 64 bits. */
+export function toNodeJson(value) {
+    const text = toJson(value);
+    if (!/\d{19}|e\+|\.0{5}/.test(text))
+        return text;
+    return text.replace(/"(?:[^"\\]+|\\.)*"|\d[\d.e+-]*/g, (token) => +token >= 2 ** 63 || (+token && +token < 1e-5) ? (+token).toExponential().replace("+", "") : token);
+}
 /** Encode a JSON-RPC request. Throw a TypeError, with the place and a remedy, for a value that would not arrive as it is. */
 export function encodeRequest(method, params, envelope) {
     const found = findNonJson(params, 0);
     if (found)
         throw new TypeError(`${method}: params${found}`);
-    return toJson({ jsonrpc: "2.0", ...envelope, method, params });
+    return toNodeJson({ jsonrpc: "2.0", ...envelope, method, params });
 }
 /** Return the size of a text in UTF-8, in bytes. */
 export const byteLength = (text) => (/[^\0-\x7f]/.test(text) ? new Blob([text]).size : text.length);

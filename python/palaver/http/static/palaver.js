@@ -206,6 +206,8 @@ export class Palaver extends Emitter {
     async say(data, { topic = "chat", ...delivery } = {}) {
         if (data === undefined)
             throw new TypeError("say: data is undefined, which JSON cannot carry: send null");
+        if (typeof delivery.to === "string" && delivery.to !== "moderators")
+            throw new TypeError('say: `to` takes an array of peer ids, or "moderators"');
         const message = { topic, data, ...delivery, id: newId() };
         const isLossy = delivery.lossy && !delivery.keep && this.#room.acceptsMessage(delivery.to);
         if (isLossy && this.#unreliableChannel.send(message))
