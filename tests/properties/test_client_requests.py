@@ -4,53 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import closing
-from itertools import count
-from typing import Any
 
 import pytest
 
 from harness.browsers.page_modules import needs_node
 from harness.histories.shipped import testbed as testbeds
 from harness.histories.shipped.history import Scenario
+from harness.histories.shipped.talk import DELAY_SECONDS, Talk
 from harness.histories.shipped.workload import LANGUAGES
 from palaver.signaling import admission, message_handler
 
 pytestmark = [needs_node, pytest.mark.slow, pytest.mark.untimed]
-DELAY_SECONDS = 0.05
 PIECE = ("say", 15_000)
-
-
-class Talk:
-    """Room in which Ada makes calls without awaiting them, and Ben watches."""
-
-    def __init__(self, testbed: testbeds.Testbed) -> None:
-        self.testbed, self._numbers = testbed, count(1)
-        for person in ("ben", "ada"):
-            testbed.delays[person] = DELAY_SECONDS
-            testbed.act(person, "join", testbed.url_of("a"), testbed.cluster.token(person), person)
-            self.wait(1.0)
-        testbed.entries.clear()
-        self.began = testbed.now
-
-    def call(self, *actions: tuple[Any, ...]) -> list[int]:
-        numbers = [next(self._numbers) for _ in actions]
-        for number, (action, *arguments) in zip(numbers, actions, strict=True):
-            self.testbed.act("ada", action, number, *arguments)
-        return numbers
-
-    def wait(self, seconds: float) -> None:
-        self.testbed.clock.run(seconds)
-
-    def seen(self, person: str, name: str) -> list[dict[str, Any]]:
-        return [entry.details for entry in self.testbed.entries if (entry.person, entry.name) == (person, name)]
-
-    @property
-    def effects(self) -> list[int]:
-        return [effect["call"] for effect in self.seen("ben", "effect")]
-
-    @property
-    def errors(self) -> dict[int, str]:
-        return {result["call"]: result["error"] for result in self.seen("ada", "returned") if "error" in result}
 
 
 @pytest.fixture(scope="module")
@@ -63,7 +28,7 @@ def processes() -> Iterator[testbeds.Processes]:
 def talk(request: pytest.FixtureRequest, processes: testbeds.Processes) -> Iterator[Talk]:
     scenario = Scenario(0, {"ada": request.param, "ben": "typescript"}, 1, "proxy", False, ())
     with closing(testbeds.Testbed(scenario, processes)) as testbed:
-        yield Talk(testbed)
+        yield Talk(testbed, {"ben": "a", "ada": "a"})
 
 
 def test_ordinary_requests_are_pipelined(talk: Talk) -> None:

@@ -45,6 +45,15 @@ const isDeepEqual = (value: any, other: any): boolean => {
   return keys.length === Object.keys(other).length && keys.every((key) => isDeepEqual(value[key], other[key]));
 };
 
+/** Return the events of a snapshot with each change at its place among the messages. Changes without a `seq` come first. */
+function inRoomOrder(events: RoomEvent[], { messageSeqs, changeSeqs }: JoinResult): RoomEvent[] {
+  const seqs = new Map(Object.entries(messageSeqs ?? {})); // senders choose the ids, also "constructor"
+  let latest = 0;
+  const seqOf = ([type, { id, peer = "" }]: [string, any]): number =>
+    type === "message" ? (latest = Math.max(latest, seqs.get(id) ?? 0)) : (changeSeqs?.[`${type} ${peer}`.trimEnd()] ?? 0);
+  return events.map((event) => ({ event, seq: seqOf(event) })).sort((one, other) => one.seq - other.seq).map(({ event }) => event);
+}
+
 const peerOf = (info: PeerInfo): Peer => ({ attributes: {}, suspended: false, muted: [], grants: {}, ...info, id: info.peer });
 
 /**
@@ -222,7 +231,7 @@ export class Room {
     for (const deletion of reply.deletions ?? [])
       if (this.#recordDeletion(deletion) && before.size) events.push(["messagesDeleted", { ...deletion, by: "hidden" }]);
     for (const message of reply.messages ?? []) if (this.#recordMessage(message.id)) events.push(["message", message]);
-    return events;
+    return inRoomOrder(events, reply);
   }
 
   /** Keep a peer whose session has expired, if the peer may stay. Return whether the event `peerLeft` must be held back. */

@@ -46,6 +46,8 @@ export type State = "idle" | "connecting" | "open" | "waiting" | "joined" | "rec
 export interface StateChange extends Partial<Omit<ReconnectAttempt, "error">> {
   state: State;
   resumed?: boolean;
+  /** Set with `resumed` if the room may have dropped messages that this client has missed. */
+  mayLackMessages?: true;
   error?: Error & { reason?: string };
 }
 
@@ -764,7 +766,9 @@ export class Palaver extends Emitter<ClientEvents> {
     const onTimeout = (timeoutMs: number) => this.#onSilence(timeoutMs === NETWORK_CHANGED_MS);
     this.#heartbeat.start(reply.session.pingMs, () => this.#sendHeartbeat(), onTimeout, () => this.rttMs ?? 0);
     this.#absentPeers.report();
-    this.emit("state", { state: "joined", resumed: Boolean(resumed) });
+    // A node of release 0.8 does not say whether its snapshot is complete.
+    const mayLack = resumed && !Array.isArray(reply.missed) && reply.mayLackMessages !== false;
+    this.emit("state", { state: "joined", resumed: Boolean(resumed), ...(mayLack && { mayLackMessages: true }) });
   }
 
   /**

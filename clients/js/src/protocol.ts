@@ -678,6 +678,10 @@ export interface JoinResult {
   deletions?: Deletion[] | undefined;
   /** `seq` of the event of each of `messages`, by message id, where the node knows it. */
   messageSeqs?: Record<string, number> | undefined;
+  /** `seq` of the last change of a property, by event and peer, such as `peerUpdated p1`. */
+  changeSeqs?: Record<string, number> | undefined;
+  /** Whether the snapshot of a resume may lack messages that you have missed. */
+  mayLackMessages?: boolean | null | undefined;
 }
 
 export interface JoinSdpAnswer {

@@ -43,7 +43,7 @@ class Event(Struct, frozen=True):
 
 LOCAL = {
     "reconnecting": "the socket was lost; {attempt, waitSeconds, reason, url}",
-    "resumed": "the session continues; the missed events came before this one; {}",
+    "resumed": "the session continues; the missed events or a snapshot's came before this one; {mayLackMessages?}",
     "rejoined": "the session was lost with its producers and consumers, and the client has joined again; {}",
     "messagesWithheld": "the room has lost its lock and these messages, and has a stranger, so they are not repeated; {ids}",
     "absence": "other people may be listening now, so nothing is sent until `resume_sending`; {reason}",

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from operator import itemgetter
 from typing import Any, Final
 
 from palaver.client.codec import Codec
+from palaver.client.events import Event
 
 MAX_REPEATED: Final = 64
 """Maximum number of messages that a client repeats. A node recognizes as many by their ids."""
@@ -82,6 +84,19 @@ class LateMessages:
 def _first_time(message: Mapping[str, Any]) -> int:
     at: int = message.get("firstAt") or message["at"]
     return at
+
+
+def in_room_order(events: Iterable[Event], reply: Mapping[str, Any]) -> list[Event]:
+    """Return the events of a snapshot with each change at its place among the messages. Changes without a `seq` come first."""
+    message_seqs, change_seqs = reply.get("messageSeqs", {}), reply.get("changeSeqs", {})
+    numbered, latest = [], 0
+    for event in events:
+        if event.name == "message":
+            seq = latest = max(latest, message_seqs.get(event["id"], 0))
+        else:
+            seq = change_seqs.get(f"{event.name} {event.get('peer', '')}".rstrip(), 0)
+        numbered.append((seq, event))
+    return [event for _, event in sorted(numbered, key=itemgetter(0))]
 
 
 def missed_seqs(ids: Sequence[str], reply: Mapping[str, Any]) -> dict[str, int]:

@@ -10,6 +10,7 @@ from msgspec import Struct, convert, field
 from msgspec.structs import asdict, astuple, replace
 
 from palaver.client.events import Event
+from palaver.client.message_order import in_room_order
 
 MAX_MESSAGE_IDS: Final = 2000
 """Number of message ids that are remembered to detect duplicates. A snapshot has the kept messages and the room's log of 1,024
@@ -187,7 +188,7 @@ class Room:
         closed = own - self.own if reply.get("resumed") and "producers" in reply["you"] else set()
         deletions = [deletion for deletion in reply.get("deletions", ()) if deletion not in self._deletions]
         self._deletions.extend(deletions)
-        return [
+        changes = [
             *(Event("producerClosed", {"id": id, "peer": self.you.id, "reason": "missed"}) for id in closed),
             *self._member_changes(peers, producers),
             *self.leases.replace(reply["room"].get("leases", {})),
@@ -196,6 +197,7 @@ class Room:
             *(Event("messagesDeleted", {**deletion, "by": "hidden"}) for deletion in deletions),
             *self.news(reply),
         ]
+        return in_room_order(changes, reply)
 
     def _keep_seatless(self, peers: Mapping[str, Peer], producers: Mapping[str, Producer]) -> None:
         """Add the earlier peers whom a snapshot lacks, if they may stay and their identities have no new session."""

@@ -470,7 +470,9 @@ class Session:
         if withheld:
             self._emit(Event("messagesWithheld", {"ids": withheld}))
         if is_rejoin:
-            self._emit(Event("resumed" if resumed else "rejoined", {}))
+            # A node of release 0.8 does not say whether its snapshot is complete.
+            may_lack = resumed and not isinstance(missed, list) and reply.get("mayLackMessages") is not False
+            self._emit(Event("resumed" if resumed else "rejoined", {"mayLackMessages": True} if may_lack else {}))
         if resumed:
             self._sent_messages.follow_resume(last_id, self.room.chat)
         if self._absent_peers is not None:

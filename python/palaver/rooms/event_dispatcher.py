@@ -380,6 +380,12 @@ class EventDispatcher:
         self.notify(event, to=self.moderators())
 
 
+PROPERTY_EVENTS: Final = frozenset(
+    {"peerUpdated", "peerRole", "youRole", "roomUpdated", "roomLocked", "roomUnlocked"}
+    | {"recordingStarted", "recordingEnded"}
+)
+"""Events that a client derives from a snapshot, and places among the snapshot's messages."""
+
 Recipients = frozenset[str] | str | None
 """Peer ids of a message's recipients, or a single one. None: everybody except the sender."""
 
@@ -410,6 +416,8 @@ class RoomChat:
         """Send a message to all participants except its sender, or only to the peers in `to`. Return the event's `seq`."""
         self._room.notify(message, to=to, but=message.from_)
         seq = self._room.log.seq
+        if type(message) is Message:
+            self._room.log.last_message = seq
         for part in self._room.parts:
             part.on_message(message, to)
         return seq
@@ -451,6 +459,18 @@ class RoomChat:
         logged_ids = {message.id for _, message in logged}
         older = [(seq, message) for seq, message in self.retained.with_seqs() if message.id not in logged_ids]
         return ChatHistory.of([*older, *logged])
+
+    def change_seqs(self, participant: Participant) -> dict[str, int]:
+        """Return the `seq` of the last logged event about each property in a participant's snapshot. See `JoinResult`."""
+        room = self._room
+        seqs = {}
+        for entry in room.log.newest(len(room.log)):
+            if type(entry) is not LogEntry or entry.kind.method not in PROPERTY_EVENTS:
+                continue
+            if room.dispatcher.is_visible(entry, participant):
+                event = entry.event or entry.codec.decode_event(entry.kind, entry.body)
+                seqs[f"{entry.kind.method} {getattr(event, 'peer', '')}".rstrip()] = entry.seq
+        return seqs
 
     def exchanged(self, participant: Participant, until: int) -> list[Message]:
         """Return a participant's sent and received chat messages that it has not acknowledged, up to event number `until`."""

@@ -26,7 +26,7 @@ from palaver.protocol.methods.transport import IceCandidate, SdpOffer
 from palaver.protocol.types import Candidate, Source
 from palaver.rooms.negotiation_backlog import NEGOTIATION_EVENTS, NegotiationBacklog
 from palaver.rooms.rights import ClaimOverrides, Claims, shared_identities, viewer_prefix
-from palaver.rooms.term_history import renumber
+from palaver.rooms.term_history import last_repeated, renumber
 from palaver.rooms.timers import Timer
 
 if TYPE_CHECKING:
@@ -111,7 +111,7 @@ class RoomLog(EventLogTail):
     Entries have consecutive *positions* that end at `seq`. Only an event from before one of the `gaps` has a lower number.
     """
 
-    __slots__ = ("gaps", "max_bytes", "max_events", "old")
+    __slots__ = ("gaps", "last_message", "max_bytes", "max_events", "old")
 
     def __init__(self, epoch: int, max_events: int, max_bytes: int, seq: int = 0) -> None:
         """Create a log whose first event gets the sequence number `seq + 1`."""
@@ -121,6 +121,8 @@ class RoomLog(EventLogTail):
         """Sequence number up to which the next call of `drop_old_entries` drops events."""
         self.gaps: tuple[tuple[int, int], ...] = ()
         """Result of `replayable_gaps` for the room."""
+        self.last_message = seq
+        """Position after which no reliable chat message was logged."""
 
     def count_after(self, seq: int) -> int:
         """Return the number of positions after the event `seq`, including those whose entries were dropped."""
@@ -146,7 +148,13 @@ class RoomLog(EventLogTail):
 
     def message_entry(self, sender: str, body: bytes) -> LogEntry:
         """Return the next entry for a chat message to all peers except `sender`. The fast path has encoded the event as JSON."""
-        return LogEntry(self.epoch, self.seq + 1, Message, None, None, sender, JSON, body)
+        seq = self.last_message = self.seq + 1
+        return LogEntry(self.epoch, seq, Message, None, None, sender, JSON, body)
+
+    def may_lack_messages(self, seq: int) -> bool:
+        """Return whether entries after `seq` were dropped, and a chat message may have been among them."""
+        missed = self.count_after(seq)
+        return missed > len(self) and missed > self.seq - self.last_message
 
     def after(self, seq: int, count: int | None = None) -> list[LogEntry] | None:
         """Return at most `count` entries after `seq`, oldest first, or None if some were dropped or `seq` was never reached."""
@@ -398,6 +406,14 @@ class SignalingSession(RoomEventListener):
                 missed.append(entry.message(self.codec, prev))
                 prev = entry.seq
         return missed
+
+    def may_lack_messages(self, last_seq: int, epoch: int | None) -> bool:
+        """Return whether the room's log may have dropped messages for a client that resumes after `last_seq` of `epoch`."""
+        room = self.room
+        assert room is not None, "only a joined session can resume"
+        is_known = epoch in (None, room.log.epoch) and not self.is_foreign_seq(last_seq) and last_seq <= room.log.seq
+        seq = self.first_missed(last_seq) if is_known else max(self.seq_done, self.common_seq)
+        return room.log.may_lack_messages(last_repeated(room.term_history, seq))
 
     def is_foreign_seq(self, last_seq: int) -> bool:
         """Return whether the client's `last_seq` comes from the other side of a partition and cannot be replayed from here."""

@@ -11,6 +11,12 @@ const isDeepEqual = (value, other) => {
     const keys = Object.keys(value);
     return keys.length === Object.keys(other).length && keys.every((key) => isDeepEqual(value[key], other[key]));
 };
+function inRoomOrder(events, { messageSeqs, changeSeqs }) {
+    const seqs = new Map(Object.entries(messageSeqs ?? {}));
+    let latest = 0;
+    const seqOf = ([type, { id, peer = "" }]) => type === "message" ? (latest = Math.max(latest, seqs.get(id) ?? 0)) : (changeSeqs?.[`${type} ${peer}`.trimEnd()] ?? 0);
+    return events.map((event) => ({ event, seq: seqOf(event) })).sort((one, other) => one.seq - other.seq).map(({ event }) => event);
+}
 const peerOf = (info) => ({ attributes: {}, suspended: false, muted: [], grants: {}, ...info, id: info.peer });
 class Leases extends Map {
     #newest = 0;
@@ -196,7 +202,7 @@ class Room {
         for (const message of reply.messages ?? [])
             if (this.#recordMessage(message.id))
                 events.push(["message", message]);
-        return events;
+        return inRoomOrder(events, reply);
     }
     holdsBack({ peer, reason, unlisted }) {
         const known = this.peers.get(peer);

@@ -33,6 +33,8 @@ export type State = "idle" | "connecting" | "open" | "waiting" | "joined" | "rec
 export interface StateChange extends Partial<Omit<ReconnectAttempt, "error">> {
     state: State;
     resumed?: boolean;
+    /** Set with `resumed` if the room may have dropped messages that this client has missed. */
+    mayLackMessages?: true;
     error?: Error & {
         reason?: string;
     };

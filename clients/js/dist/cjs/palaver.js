@@ -643,7 +643,8 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         const onTimeout = (timeoutMs) => this.#onSilence(timeoutMs === palaver_heartbeat_js_1.NETWORK_CHANGED_MS);
         this.#heartbeat.start(reply.session.pingMs, () => this.#sendHeartbeat(), onTimeout, () => this.rttMs ?? 0);
         this.#absentPeers.report();
-        this.emit("state", { state: "joined", resumed: Boolean(resumed) });
+        const mayLack = resumed && !Array.isArray(reply.missed) && reply.mayLackMessages !== false;
+        this.emit("state", { state: "joined", resumed: Boolean(resumed), ...(mayLack && { mayLackMessages: true }) });
     }
     #withholdMessages({ room, peers, you }) {
         const known = new Set([...this.peers.values()].map(({ identity }) => identity));

@@ -13,6 +13,13 @@ const isDeepEqual = (value, other) => {
     const keys = Object.keys(value);
     return keys.length === Object.keys(other).length && keys.every((key) => isDeepEqual(value[key], other[key]));
 };
+/** Return the events of a snapshot with each change at its place among the messages. Changes without a `seq` come first. */
+function inRoomOrder(events, { messageSeqs, changeSeqs }) {
+    const seqs = new Map(Object.entries(messageSeqs ?? {})); // senders choose the ids, also "constructor"
+    let latest = 0;
+    const seqOf = ([type, { id, peer = "" }]) => type === "message" ? (latest = Math.max(latest, seqs.get(id) ?? 0)) : (changeSeqs?.[`${type} ${peer}`.trimEnd()] ?? 0);
+    return events.map((event) => ({ event, seq: seqOf(event) })).sort((one, other) => one.seq - other.seq).map(({ event }) => event);
+}
 const peerOf = (info) => ({ attributes: {}, suspended: false, muted: [], grants: {}, ...info, id: info.peer });
 /**
  * Map from the name of each lease to its holder and its fencing token, `number`. A lease is a named lock in a room, such as the control of
@@ -225,7 +232,7 @@ export class Room {
         for (const message of reply.messages ?? [])
             if (this.#recordMessage(message.id))
                 events.push(["message", message]);
-        return events;
+        return inRoomOrder(events, reply);
     }
     /** Keep a peer whose session has expired, if the peer may stay. Return whether the event `peerLeft` must be held back. */
     holdsBack({ peer, reason, unlisted }) {

@@ -741,7 +741,9 @@ export class Palaver extends Emitter {
         const onTimeout = (timeoutMs) => this.#onSilence(timeoutMs === NETWORK_CHANGED_MS);
         this.#heartbeat.start(reply.session.pingMs, () => this.#sendHeartbeat(), onTimeout, () => this.rttMs ?? 0);
         this.#absentPeers.report();
-        this.emit("state", { state: "joined", resumed: Boolean(resumed) });
+        // A node of release 0.8 does not say whether its snapshot is complete.
+        const mayLack = resumed && !Array.isArray(reply.missed) && reply.mayLackMessages !== false;
+        this.emit("state", { state: "joined", resumed: Boolean(resumed), ...(mayLack && { mayLackMessages: true }) });
     }
     /**
      * Give up the messages that were meant for a locked room, if the snapshot has no lock, and a stranger. Return the ids of those that a node

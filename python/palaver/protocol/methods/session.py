@@ -185,6 +185,13 @@ class JoinResult(Result):
         dict[str, int],
         Meta(description="`seq` of the event of each of `messages`, by message id, where the node knows it."),
     ] = {}
+    change_seqs: Annotated[
+        dict[str, int],
+        Meta(description="`seq` of the last change of a property, by event and peer, such as `peerUpdated p1`."),
+    ] = {}
+    may_lack_messages: Annotated[
+        bool | None, Meta(description="Whether the snapshot of a resume may lack messages that you have missed.")
+    ] = None
 
 
 class Leave(Params):

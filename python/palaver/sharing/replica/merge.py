@@ -16,9 +16,10 @@ from msgspec.structs import replace
 
 from palaver.native import OfferAnswer
 from palaver.protocol.close_codes import CloseCode
-from palaver.protocol.events import Message
+from palaver.protocol.events import Message, PeerUpdated
 from palaver.protocol.methods.conversation import SendMessageResult
 from palaver.protocol.types import Role
+from palaver.rooms.decisions import Table
 from palaver.rooms.observer import EXTERNAL_ACTOR
 from palaver.rooms.participant import Participant
 from palaver.rooms.parts import RoomCopy
@@ -38,8 +39,8 @@ from palaver.sharing.replica.snapshot import (
     RoomRestorer,
     SessionRecord,
     Snapshot,
+    events_after,
     fields,
-    messages_after,
 )
 
 COMPARED_FIELDS = (
@@ -89,6 +90,14 @@ def merge_rooms(
     adopted: list[tuple[Participant, ParticipantRecord]] = []
     known_tracks: dict[Participant, set[Producer | Consumer]] = {}
     """Tracks before the merge of those adopted participants that have the same connections in both copies, as after a stall."""
+    since = last_repeated(remote.room.term_history, common_seq)
+    updated_at = {update.peer: seq for seq, update, _ in events_after(since, remote, PeerUpdated)}
+    updates: dict[int, Callable[[], None]] = {}
+    """Merges of names and attributes that wait for their place among the messages, by `seq` in the remote log."""
+
+    def merge_profile(participant: Participant, profile: Table) -> None:
+        if participant.session.room is room:
+            manager.rules.merge(room, profile, copy, participant)
 
     def adopt(record: ParticipantRecord) -> None:
         local = room.participants.get(record.peer)
@@ -103,7 +112,10 @@ def merge_rooms(
         if (merged := room.participants.get(record.peer)) is not None:
             profile = absent.pop(record.peer, None) if local is None else record.decisions
             if profile and profile != merged.decisions:
-                manager.rules.merge(room, profile, copy, merged)
+                if record.peer in updated_at:
+                    updates[updated_at[record.peer]] = partial(merge_profile, merged, profile)
+                else:
+                    merge_profile(merged, profile)
 
     def check_tracks(participant: Participant) -> None:
         if participant.session.room is room and not _tracks_of(participant) <= known_tracks[participant]:
@@ -123,7 +135,7 @@ def merge_rooms(
     room.issued_number = max(room.issued_number, remote.room.leases.last)
     for part in room.parts:
         part.finish_merge(copy)
-    merger.send_missing_messages(remote)
+    merger.send_missing_messages(remote, updates)
     yield from in_steps(remote.departed.items(), lambda entry: merger.remove_participant(*entry))
     if incarnation is not None and incarnation.sid not in ("", room.incarnation.sid):
         # Both sides had opened a room of this name independently.
@@ -319,14 +331,15 @@ class _RoomMerger(Struct, frozen=True):
             restored = Consumer(peer=participant.peer, source=source, **fields(consumer, "of"))
             room.media.add_consumer(participant, restored)
 
-    def send_missing_messages(self, remote: Snapshot) -> None:
+    def send_missing_messages(self, remote: Snapshot, updates: dict[int, Callable[[], None]]) -> None:
         """Deliver the chat messages that were sent on the other side of the partition, and adopt the retained ones.
 
-        A participant who was on the other side before is not sent the messages that it received there.
+        A participant who was on the other side before is not sent the messages that it received there. Each of `updates`
+        is called at the place that its `seq` has among the messages.
         """
         room, delivered, history = self.room, {*self.known_messages}, remote.room.term_history
         since = last_repeated(history, self.common_seq)
-        sent = [*messages_after(since, remote)]
+        sent = [*events_after(since, remote, Message)]
         retained = self._retained_by_other_side(remote, None if remote.seq - len(remote.events) > since else sent)
         retained = [message for message in retained if not room.chat_rules.is_deleted(message)]
         received = {
@@ -344,7 +357,10 @@ class _RoomMerger(Struct, frozen=True):
         # A stalled node may have accepted a request long after its repetition. The sender's next messages must not seem older.
         local_times = {message.id: message.first_at or message.at for message in room.messages.logged()}
         earliest: dict[str, int] = {}
+        waiting = sorted(updates, reverse=True)
         for seq, message, record in sent:
+            while waiting and waiting[-1] < seq:
+                updates[waiting.pop()]()
             if message.id in local_times:
                 earliest[message.identity] = local_times[message.id]
             elif message.id not in delivered and not room.chat_rules.is_deleted(message):
@@ -354,6 +370,13 @@ class _RoomMerger(Struct, frozen=True):
                     to = (frozenset(room.participants) if to is None else to) - informed
                 delayed = _as_delayed(message, earliest.get(message.identity, 0))
                 resent[message.id] = delayed, room.messages.send(delayed, to)
+        for seq in reversed(waiting):
+            updates[seq]()
+        self._retain(retained, resent)
+
+    def _retain(self, retained: list[Message], resent: dict[str, tuple[Message, int]]) -> None:
+        """Add the other side's retained messages to the history. `resent` has their local events and `seq`, by id."""
+        room = self.room
         local = {message.id for message in room.messages.retained.messages.values()}
         for message in retained:
             if message.id not in local:

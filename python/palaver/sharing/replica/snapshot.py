@@ -49,6 +49,8 @@ from palaver.rooms.tracks import (
 )
 from palaver.rooms.turns import Steps, in_steps
 
+_E = TypeVar("_E", bound=Event)
+
 
 class Record(Struct, frozen=True, array_like=True):
     """Base class of replicated records. New fields must be last and have a default, so that releases remain compatible."""
@@ -349,14 +351,14 @@ def known_events(events: list[EventRecord]) -> list[EventRecord]:
     return events[unknown[-1] :] if unknown else events
 
 
-def messages_after(seq: int, snapshot: Snapshot) -> Iterator[tuple[int, Message, EventRecord]]:
-    """Yield sequence number, chat message and record for each message after `seq` in the snapshot's event log."""
+def events_after(seq: int, snapshot: Snapshot, kind: type[_E]) -> Iterator[tuple[int, _E, EventRecord]]:
+    """Yield sequence number, event and record for each event of a kind after `seq` in the snapshot's event log."""
     first = snapshot.seq - len(snapshot.events) + 1
     for number, record in enumerate(snapshot.events, first):
-        if number > seq and record.kind == Message.method:
-            message = CODECS[record.codec].decode_event(Message, record.body)
-            assert isinstance(message, Message), "the record has the method of Message"
-            yield number, message, record
+        if number > seq and record.kind == kind.method:
+            event = CODECS[record.codec].decode_event(kind, record.body)
+            assert isinstance(event, kind), "the record has the method of its kind"
+            yield number, event, record
 
 
 # --- from a room to records ---
@@ -499,6 +501,7 @@ def restore_in_steps(
     room.log.old = max(snapshot.old, room.log.seq)
     for event in events:
         _append_event(event, room.log)
+    room.log.last_message = room.log.seq  # not replicated
     for part in manager.features.parts_in(room, record):
         part.restore(RoomCopy(record, clock_offset))
     yield from restorer.restore_participants(participants)

@@ -219,6 +219,8 @@ class SessionHandler:
         if missed is None:
             result.missed = "snapshot"
             result.messages, result.message_seqs = room.messages.visible_to(participant)
+            result.change_seqs = room.messages.change_seqs(participant) if result.messages else {}
+            result.may_lack_messages = participant.session.may_lack_messages(resume.last_seq, resume.epoch)
             message.work += len(room.log)
             room.media.repeat_wanted_layers(participant)
         else:

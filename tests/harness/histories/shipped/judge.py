@@ -84,10 +84,20 @@ def _successes(entries: Sequence[Entry]) -> dict[int, Entry]:
     return {call: entry for call, entry in _by_call(entries, "returned").items() if "error" not in entry.details}
 
 
+def _incomplete_snapshots(entries: Sequence[Entry]) -> list[Entry]:
+    """Return the snapshots whose receivers were told of a new session, or that messages may be missing."""
+    notices = {
+        (person, time)
+        for time, person, name, details in _named(entries, "joined", "resumed")
+        if name == "joined" or details["may_lack_messages"]
+    }
+    return [entry for entry in _named(entries, "snapshot") if (entry.person, entry.time) in notices]
+
+
 def _judge_order(entries: Sequence[Entry]) -> Iterator[Violation]:
-    """Compare the order of effects with that of the calls. The attributes of a snapshot have an order only among attributes."""
+    """Compare the order of effects with that of the calls. An incomplete snapshot orders attributes only among themselves."""
     calls, successes = _by_call(entries, "called"), _successes(entries)
-    snapshots = {(entry.person, entry.time) for entry in _named(entries, "snapshot")}
+    snapshots = {(entry.person, entry.time) for entry in _incomplete_snapshots(entries)}
     latest: dict[tuple[str, str, str], int] = defaultdict(int)
     for time, receiver, _, details in _named(entries, "effect"):
         call = details["call"]
@@ -104,13 +114,13 @@ def _judge_order(entries: Sequence[Entry]) -> Iterator[Violation]:
 
 
 def _judge_values(entries: Sequence[Entry]) -> Iterator[Violation]:
-    """Check that values arrive unchanged. A snapshot takes the place of the messages that its receiver has missed."""
+    """Check that values arrive unchanged. Only a snapshot with a notice excuses messages that its receiver has missed."""
     calls, sent, arrived = _by_call(entries, "called"), _by_call(entries, "sent"), set()
     for time, receiver, _, details in _named(entries, "effect"):
         arrived.add((receiver, call := details["call"]))
         if call in sent and details["value"] != (value := sent[call].details["value"]):
             yield Violation(4, time, f"{receiver} gets {details['value']} in place of {value} (call {call})")
-    snapshots = _named(entries, "snapshot")
+    snapshots = _incomplete_snapshots(entries)
     for call, success in _successes(entries).items():
         for receiver in calls[call].details["to"] if call in sent else ():
             if (receiver, call) not in arrived and not any(

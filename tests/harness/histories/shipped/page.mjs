@@ -75,9 +75,9 @@ class Page {
 
   async #join(url, token, name) {
     const client = (this.client = new Palaver(url, { WebSocket }));
-    client.on("state", ({ state, resumed, error }) => {
+    client.on("state", ({ state, resumed, mayLackMessages = false, error }) => {
       if (state === "closed") see("closed", { error: explain(error) });
-      if (state === "joined") see(resumed ? "resumed" : "joined", this.#you());
+      if (state === "joined") see(resumed ? "resumed" : "joined", { ...this.#you(), may_lack_messages: mayLackMessages });
     });
     client.on("message", ({ topic, data }) => see("effect", { call: Number(topic), value: describe(data) }));
     client.on("peerUpdated", ({ attributes }) => attributes?.step && see("effect", { call: Number(attributes.step) }));

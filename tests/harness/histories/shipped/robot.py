@@ -83,7 +83,7 @@ class Robot:
 
     def join(self, url: str, token: str, name: str, only_answers: bool = False) -> None:
         client = self._client = connect(url, token, chance=random.Random(random.random()))
-        client.on("resumed", lambda event: self._see_seat("resumed"))
+        client.on("resumed", lambda event: self._see_seat("resumed", event.get("mayLackMessages", False)))
         client.on("rejoined", lambda event: self._see_seat("joined"))
         client.on("message", lambda event: _see_effect(call=int(event["topic"]), value=describe(event.get("data"))))
         client.on("peerUpdated", self._on_update)
@@ -140,9 +140,10 @@ class Robot:
         except ClientError as error:
             see("closed", error=_explain(error))
 
-    def _see_seat(self, name: str) -> None:
+    def _see_seat(self, name: str, may_lack_messages: bool = False) -> None:
         you = self._client.room.you
-        see(name, peer=you.id, identity=you.identity, name=you.name, seat=you.attributes.get("seat"))
+        seat = you.attributes.get("seat")
+        see(name, peer=you.id, identity=you.identity, name=you.name, seat=seat, may_lack_messages=may_lack_messages)
 
     def _on_update(self, event: Event) -> None:
         if step := event.get("attributes", {}).get("step"):
