@@ -118,6 +118,10 @@ class Page {
     refusing.add(person.getStore());
   }
 
+  accept_descriptions() {
+    refusing.delete(person.getStore());
+  }
+
   /** Watch the tracks that the call's state has now, and send a frame of each own track. */
   flash() {
     for (const pc of connections.values()) if (pc.owner === person.getStore()) {

@@ -119,6 +119,9 @@ class Robot:
     def refuse_description(self) -> None:
         transports.refusing.add(person.get())
 
+    def accept_descriptions(self) -> None:
+        transports.refusing.discard(person.get())
+
     def flash(self) -> None:
         for device in self._devices:
             device.flashed.set()

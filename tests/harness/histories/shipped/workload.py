@@ -248,7 +248,8 @@ class Workload:
         self._testbed.record(refuser, "refuses a description")
         self._testbed.act(refuser, "refuse_description")
         self._publish(self._rng.choice([refuser, sharer]), 3)
-        await self._talk(1.0)
+        await self._talk(2.0)
+        self._testbed.act(refuser, "accept_descriptions")
 
     async def freeze(self) -> None:
         await self._talk_briefly()
