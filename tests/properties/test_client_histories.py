@@ -83,11 +83,14 @@ def test_a_seed_repeats_its_history(processes: Processes) -> None:
 def test_the_clients_of_release_0_8_break_every_law(processes_of_0_8: Processes, language: Language) -> None:
     """Show that the judge can fail. The nodes are today's."""
     seeds_by_law = defaultdict(list)
-    for seed in CI_SEEDS:
-        violations = judge(record_history(scenario_of(seed, [language]), processes_of_0_8))
+    scenarios = [scenario_of(seed, [language]) for seed in CI_SEEDS]
+    # Today's nodes deliver missed descriptions, so a page's negotiation stalls mostly after an unusable one.
+    scenarios += [scenario_of(seed, [language])._replace(faults=("unusable_description",)) for seed in range(100, 106)]
+    for scenario in scenarios:
+        violations = judge(record_history(scenario, processes_of_0_8))
         laws = {violation.law for violation in violations}
         # A client that has closed or become somebody else lacks tracks, too.
         for law in laws - {2} if laws & {1, 4} else laws:
-            seeds_by_law[law].append(seed)
+            seeds_by_law[law].append(scenario.seed)
     print(sorted(seeds_by_law.items()))
     assert seeds_by_law.keys() == {1, 2, 3, 4}
