@@ -1,6 +1,7 @@
 """Clients of a LoadedCluster with the timeouts and retries of the browser client of release 0.4.
 
 These are harder on a busy node than today's: they give up a silent socket at once, and open a new one after each refusal.
+Like today's, they try every second while they may have a seat.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ from typing import Any
 
 from harness.simulation.loaded_cluster import LoadedCluster, Socket
 from harness.simulation.plane import SDP
+from palaver.client.reconnector import SEAT_RETRY_SECONDS
 
 IDLE_SECONDS = 2.5
 """Silence after which a client sends a heartbeat."""
@@ -112,7 +114,8 @@ class ImpatientClient:
             others = [name for name in self._cluster.nodes if name != self.home]
             self._chance.shuffle(others)
             names = [*others, self.home] if self.losses[-1] == "silence" else [self.home, *others]
-            self._later(after_seconds + delay, partial(self._dial, names))
+            delay = min(after_seconds + delay, SEAT_RETRY_SECONDS * self._chance.uniform(0.75, 1.25))
+            self._later(delay, partial(self._dial, names))
 
     def _opened(self, socket: Socket) -> None:
         self._hang_up(keep=socket)
