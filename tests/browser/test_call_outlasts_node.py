@@ -72,14 +72,22 @@ async def test_peer_without_a_socket_keeps_seat_and_video_beyond_the_grace_perio
     anna, ben = await meeting.two_participants("p2p", wire, [KEPT])
     olga = await meeting.bot("olga", role="moderator")
     node = await meeting.node()
+    await anna.click("microphone")
+    await ben.wait_for_tile("anna", microphone="off")
     wire.gate.clear()
     await wire.cut()
+    await anna.click("microphone")
     sessions = node.node.plane.sessions
-    end = sessions.now() + 1.5 * node.settings.rooms.grace_ms / 1000
+    end = sessions.now() + 1.8 * node.settings.rooms.grace_ms / 1000
     await wait_until(lambda: sessions.now() > end, "the grace period has passed")
     await ben.wait_for_video("anna")
     await anna.wait_for_video("ben")
     assert {peer.identity: peer.suspended for peer in olga.room.peers.values()} == {"anna": True, "ben": False}
+    wire.gate.set()
+    await ben.wait_for_tile("anna", microphone="on")
+    await ben.wait_for_audio("anna")
+    wire.gate.clear()
+    await wire.cut()
     await olga.call("kickUser", identity="anna")
     await expect(ben.tile("anna")).to_have_count(0)
     assert "connected" not in await ben.page.evaluate(STATES)

@@ -76,6 +76,8 @@ export interface CallEvents {
 
 /** Label of producers in a peer-to-peer call, whose media do not pass through the media node. */
 export const P2P = "p2p";
+/** Options of a request that the room must get however long the session is suspended. The session's end fails the request. */
+const UNTIL_ANSWERED = { timeoutMs: Infinity };
 /** Maximum number of ICE candidates in one message, a limit of the protocol. */
 const MAX_CANDIDATES = 32;
 /** Time to collect ICE candidates for one message, in ms. Browsers find several candidates at once. */
@@ -511,7 +513,9 @@ export class Call extends Emitter<CallEvents> {
     if (!local) return;
     this.#removeLocal(local);
     const id = local.producer; // unknown to the node if the session is new
-    if (id) await this.client.call("closeProducer", { id }).catch((error) => error.reason !== "not_found" && this.problem(error));
+    if (!id) return;
+    const closed = this.client.call("closeProducer", { id }, UNTIL_ANSWERED).catch((error) => error.reason !== "not_found" && this.problem(error));
+    if (this.client.state !== "reconnecting") await closed;
   }
 
   /** Return round-trip time, loss and bitrate of sent media and of each peer's media, measured since the previous `stats()`. */
@@ -578,7 +582,10 @@ export class Call extends Emitter<CallEvents> {
     }
   }
 
-  /** Mute or unmute a local track. Return whether other participants receive the track now, which a moderator's mute prevents. */
+  /**
+   * Mute or unmute a local track. Return whether other participants receive the track now, which a moderator's mute prevents. Without a
+   * socket, return at once: the room learns of the change with the resume.
+   */
   async setMuted(source: Source, muted: boolean): Promise<boolean> {
     const local = this.local.get(source);
     if (!local) return false;
@@ -586,9 +593,16 @@ export class Call extends Emitter<CallEvents> {
     local.muted = muted;
     local.track.enabled = !muted;
     this.#localChanged();
-    const id = local.producer;
-    if (!id) return !muted;
-    const reply = await this.client.call(muted ? "pauseProducer" : "resumeProducer", { id }).catch((error) => {
+    if (!local.producer) return !muted;
+    const announced = this.#announceMute(local);
+    if (this.client.state !== "reconnecting") return announced;
+    announced.catch((error) => this.client.state !== "closed" && this.problem(error));
+    return !muted && !local.held;
+  }
+
+  async #announceMute(local: Local): Promise<boolean> {
+    const { muted, producer: id } = local;
+    const reply = await this.client.call(muted ? "pauseProducer" : "resumeProducer", { id }, UNTIL_ANSWERED).catch((error) => {
       if (local.producer === id) throw error;
     });
     if (!reply) return !muted; // a new session has announced the track again, in its current state

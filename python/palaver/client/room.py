@@ -274,7 +274,7 @@ class Room:
         for id in producers.keys() - unchanged:
             yield Event("producerClosed", {"id": id, "peer": producers[id].peer, "reason": "missed"})
         for id in peers.keys() - self.peers.keys():
-            yield Event("peerLeft", {"peer": id, "reason": "missed"})
+            yield Event("peerLeft", {"peer": id, "reason": "missed", "identity": peers[id].identity})
         for id, peer in self.peers.items():
             if id not in peers:
                 yield Event("peerJoined", {"peer": id, **_to_wire(peer), "suspended": False})

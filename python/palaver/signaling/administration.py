@@ -768,6 +768,8 @@ def mute_as(room: Room, actor: Principal, target: Literal["self"] | MuteTarget, 
     affected = 0
     pause = partial(room.media.set_paused, by=actor.peer)
     scopes, values = _resolve_targets(room, actor, target, muting=True)
+    # A peer without a session has no pause flags, and does not hear of the mute.
+    is_lasting |= isinstance(target, MuteTarget) and target.peer is not None and target.peer not in room.participants
     for scope in scopes:
         owner, is_own = scope.owner, scope.owner.peer == actor.peer
         if is_lasting and not is_own:

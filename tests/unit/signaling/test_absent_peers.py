@@ -131,13 +131,14 @@ def test_peer_who_had_replaced_another_device_is_kept(stage, ada):
     assert keep(stage, ada, ben)
 
 
-def test_mute_and_unmute_find_a_peer_without_a_seat(stage, ada, seatless):
+@pytest.mark.parametrize("lasting", [True, False])
+def test_mute_and_unmute_find_a_peer_without_a_seat(stage, ada, seatless, lasting):
     target = {"peer": seatless.peer, "source": "camera"}
     cem = enter(stage, "cem")
     keep(stage, cem, seatless)
     with pytest.raises(Refusal, match="forbidden"):
         cem.call("mute", target=target)
-    ada.call("mute", target=target)
+    ada.call("mute", target=target, lasting=lasting)
     assert keep(stage, cem, seatless) == {seatless.peer: ["camera"]}
     ada.call("unmute", target=target)
     assert keep(stage, cem, seatless) == {seatless.peer: []}

@@ -207,7 +207,10 @@ export declare class Call extends Emitter<CallEvents> {
     }): void;
     /** Announce a local track as a producer in the room. If the node refuses, the track is removed from the call. */
     produce(local: Local, params: Pick<CreateProducer, "transport" | "mid" | "label" | "encodings">): Promise<void>;
-    /** Mute or unmute a local track. Return whether other participants receive the track now, which a moderator's mute prevents. */
+    /**
+     * Mute or unmute a local track. Return whether other participants receive the track now, which a moderator's mute prevents. Without a
+     * socket, return at once: the room learns of the change with the resume.
+     */
     setMuted(source: Source, muted: boolean): Promise<boolean>;
     /** Update the RTP senders after a local track was muted, unmuted or removed. Subclasses override this hook. */
     mutedChanged(): void;

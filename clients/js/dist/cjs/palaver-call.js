@@ -13,6 +13,7 @@ Object.defineProperty(exports, "newId", { enumerable: true, get: function () { r
 const palaver_repair_delay_js_1 = require("./palaver-repair-delay.js");
 const palaver_stats_js_1 = require("./palaver-stats.js");
 exports.P2P = "p2p";
+const UNTIL_ANSWERED = { timeoutMs: Infinity };
 const MAX_CANDIDATES = 32;
 const BURST_MS = 20;
 const assignedTracks = new WeakMap();
@@ -356,8 +357,11 @@ class Call extends palaver_emitter_js_1.Emitter {
             return;
         this.#removeLocal(local);
         const id = local.producer;
-        if (id)
-            await this.client.call("closeProducer", { id }).catch((error) => error.reason !== "not_found" && this.problem(error));
+        if (!id)
+            return;
+        const closed = this.client.call("closeProducer", { id }, UNTIL_ANSWERED).catch((error) => error.reason !== "not_found" && this.problem(error));
+        if (this.client.state !== "reconnecting")
+            await closed;
     }
     async stats() {
         const stats = this.#meter.read(await Promise.all(this.connections.map((pc) => pc.getStats())), this.#trackOwners());
@@ -427,10 +431,17 @@ class Call extends palaver_emitter_js_1.Emitter {
         local.muted = muted;
         local.track.enabled = !muted;
         this.#localChanged();
-        const id = local.producer;
-        if (!id)
+        if (!local.producer)
             return !muted;
-        const reply = await this.client.call(muted ? "pauseProducer" : "resumeProducer", { id }).catch((error) => {
+        const announced = this.#announceMute(local);
+        if (this.client.state !== "reconnecting")
+            return announced;
+        announced.catch((error) => this.client.state !== "closed" && this.problem(error));
+        return !muted && !local.held;
+    }
+    async #announceMute(local) {
+        const { muted, producer: id } = local;
+        const reply = await this.client.call(muted ? "pauseProducer" : "resumeProducer", { id }, UNTIL_ANSWERED).catch((error) => {
             if (local.producer === id)
                 throw error;
         });

@@ -13,6 +13,8 @@ import { applyNodeRatings, qualityReport, StatsMeter } from "./palaver-stats.js"
 export { newId };
 /** Label of producers in a peer-to-peer call, whose media do not pass through the media node. */
 export const P2P = "p2p";
+/** Options of a request that the room must get however long the session is suspended. The session's end fails the request. */
+const UNTIL_ANSWERED = { timeoutMs: Infinity };
 /** Maximum number of ICE candidates in one message, a limit of the protocol. */
 const MAX_CANDIDATES = 32;
 /** Time to collect ICE candidates for one message, in ms. Browsers find several candidates at once. */
@@ -420,8 +422,11 @@ export class Call extends Emitter {
             return;
         this.#removeLocal(local);
         const id = local.producer; // unknown to the node if the session is new
-        if (id)
-            await this.client.call("closeProducer", { id }).catch((error) => error.reason !== "not_found" && this.problem(error));
+        if (!id)
+            return;
+        const closed = this.client.call("closeProducer", { id }, UNTIL_ANSWERED).catch((error) => error.reason !== "not_found" && this.problem(error));
+        if (this.client.state !== "reconnecting")
+            await closed;
     }
     /** Return round-trip time, loss and bitrate of sent media and of each peer's media, measured since the previous `stats()`. */
     async stats() {
@@ -489,7 +494,10 @@ export class Call extends Emitter {
             throw error;
         }
     }
-    /** Mute or unmute a local track. Return whether other participants receive the track now, which a moderator's mute prevents. */
+    /**
+     * Mute or unmute a local track. Return whether other participants receive the track now, which a moderator's mute prevents. Without a
+     * socket, return at once: the room learns of the change with the resume.
+     */
     async setMuted(source, muted) {
         const local = this.local.get(source);
         if (!local)
@@ -498,10 +506,17 @@ export class Call extends Emitter {
         local.muted = muted;
         local.track.enabled = !muted;
         this.#localChanged();
-        const id = local.producer;
-        if (!id)
+        if (!local.producer)
             return !muted;
-        const reply = await this.client.call(muted ? "pauseProducer" : "resumeProducer", { id }).catch((error) => {
+        const announced = this.#announceMute(local);
+        if (this.client.state !== "reconnecting")
+            return announced;
+        announced.catch((error) => this.client.state !== "closed" && this.problem(error));
+        return !muted && !local.held;
+    }
+    async #announceMute(local) {
+        const { muted, producer: id } = local;
+        const reply = await this.client.call(muted ? "pauseProducer" : "resumeProducer", { id }, UNTIL_ANSWERED).catch((error) => {
             if (local.producer === id)
                 throw error;
         });
