@@ -294,7 +294,6 @@ class Client:
             self._media.calls.use_inbox(self._offer_inbox)
             if self._absence is not None:
                 self._media.suspend_sending(self._absence)
-            self._media.spawn(self._hang_up_at_end(self._media), "end of the calls")
             self._start_media_watches()
         return self._media
 
@@ -302,11 +301,14 @@ class Client:
         if self._media is not None and self._session.room is not None:
             self._watch_absences()
             self._session.keep_peers(self._session.room, self._media.calls)
+            self._session.start_once("calls", partial(self._hang_up_at_end, self._media))
 
     async def _hang_up_at_end(self, media: MediaController) -> None:
         """End the calls with the session. Peers who cannot hear of its end from a node notice it only by this."""
-        await self._session.ended.wait()
-        await asyncio.shield(media.calls.close())
+        try:
+            await self._session.ended.wait()
+        finally:  # the end of the session cancels this task
+            await media.calls.close()
 
     def open_data_channel(self, pc: RTCPeerConnection) -> None:
         """Create the data channel for lossy messages on a new connection to the media node. For MediaController only."""

@@ -91,7 +91,8 @@ class PeerCall:
     def __init__(self, media: MediaContext, peer: str, drop: Callable[[PeerCall], Awaitable[None]]) -> None:
         self.peer = peer
         """Peer id of the participant. Changes if the call continues with a new session of the same identity."""
-        self.identity = media.client.room.peers[peer].identity
+        self.identity = ""
+        """Identity of the participant, which `PeerCalls` sets."""
         self.has_outlasted_session = False
         self.transport = TRANSPORT
         """Transport id of the connection, which the peer chooses if it calls."""

@@ -114,6 +114,7 @@ class PeerCalls:
 
     def _open_call(self, peer: str) -> PeerNegotiator:
         call = PeerCall(self._media, peer, self._end_call)
+        call.identity = self._media.client.room.peers[peer].identity
         if self.is_suspended:
             _log.warning("a new call sends no media after an absence, until `resume_sending` is called")
         call.set_suspended(self.is_suspended)

@@ -70,6 +70,7 @@ async def test_kick_ends_the_call_and_the_session_of_a_peer_who_has_not_returned
     with pytest.raises(ConnectionLost, match="kicked"):
         async for _ in scene.ben.events():
             pass
+    await wait_until(scene.answered[0].ended.is_set, "Ben's call ends with his session")
 
 
 async def test_mutes_apply_in_both_directions_although_the_peer_does_not_hear_of_them(scene: SimpleNamespace) -> None:

@@ -69,7 +69,7 @@ async def test_hanging_media_node_times_out_the_sdp_offer_without_blocking_other
         await alice.join("room")
         monkeypatch.setattr(EmbeddedMediaNode, "accept_offer", hang)
         # Otherwise the client repeats the offer for a minute before it raises the error.
-        monkeypatch.setattr("palaver.client.session.OFFER_RETRY_SECONDS", math.inf)
+        monkeypatch.setattr("palaver.client.pending_requests.OFFER_RETRY_SECONDS", math.inf)
         params = {"transport": "t", "direction": "send", "sdp": sdp, "generation": 1}
         waiting = asyncio.create_task(alice.call("sdpOffer", **params))
         assert (await alice.call("heartbeat", t=1))["t"] == 1
