@@ -21,6 +21,7 @@ from harness.browsers.meeting_page import (
     wait_for_mutual_video,
 )
 from harness.processes.node import running_node
+from harness.suite.waiting import wait_until
 from palaver.client import connect
 from palaver.signaling.ports import Direction, MediaUnavailable, SdpWithConsumerMids, SfuTransportId
 
@@ -146,7 +147,10 @@ async def test_page_and_element_send_nothing_before_a_click_if_the_room_starts_a
         wire.gate.clear()
         again = node.settings
     node = await meeting.enter_context(running_node(again))
-    await expect(erik.get_by_role("status")).to_have_text("Nobody else is here yet.")
+    if mode == "node":
+        await expect(erik.get_by_role("status")).to_have_text("Nobody else is here yet.")
+    else:  # Anna stays, because her connection works
+        await wait_until(lambda: ROOM in node.node.plane.sessions.rooms, "Erik has returned")
     await expect(erik.get_by_role("alert")).to_be_hidden()
 
     # Erik has returned before the strangers, and Anna returns after them.
