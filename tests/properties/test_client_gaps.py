@@ -1,4 +1,4 @@
-"""What a receiver gets after a gap in its events: calls keep their order, and a loss of messages is reported."""
+"""Order of calls, and reports of lost messages, after a gap in a receiver's events."""
 
 from __future__ import annotations
 

@@ -43,7 +43,7 @@ from palaver.timeouts import timeout_after
 log = logging.getLogger(__name__)
 
 WORKER_LISTS: Final = 7
-"""Minimum number of lists in the value of --worker, that of release 0.7. Later releases append more."""
+"""Minimum number of lists in the value of --worker. A supervisor of release 0.8 passes no client queues."""
 MIN_RESTART_SECONDS: Final = 0.5
 """Initial delay before a crashed worker is restarted, in seconds. Doubles with each crash until a worker runs stably."""
 MAX_RESTART_SECONDS: Final = 30.0

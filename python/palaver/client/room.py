@@ -163,7 +163,7 @@ class Room:
         self.has_data_channels: bool = reply.get("dataChannels", False)
         """Whether the room's media node supports data channels."""
         self.limits: dict[str, int] = dict(reply.get("limits", {}))
-        """Limits of the room's node on what the client sends and receives. Empty for a node before release 0.4.0."""
+        """Limits of the room's node on what the client sends and receives."""
         self.ice_servers: list[dict[str, Any]] = list(reply.get("iceServers", []))
 
     def _set_members(self, reply: Mapping[str, Any]) -> None:

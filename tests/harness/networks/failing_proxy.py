@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 from harness.networks.ports import free_port
 
 Outage = Literal["refused", "502", "swallowed"]
-"""What happens to new connections: nobody listens, the proxy reaches no node, or the proxy accepts them and never answers."""
+"""Kind of outage: nobody listens, the proxy reaches no node, or the proxy accepts connections and never answers."""
 BAD_GATEWAY = b"HTTP/1.1 502 Bad Gateway\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
 
 
