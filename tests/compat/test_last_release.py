@@ -99,6 +99,7 @@ SAMPLES: dict[str, tuple[Pairing, list[str]]] = {
     ),
 }
 """Pairing and patterns of the tests that CI runs, by kind. The patterns cover much public behaviour in little processor time."""
+PRODUCTION_GUIDE = "tests/browser/test_production_page.py::*"
 LONG_TESTS = "release"
 """Markers of the last release's tests that its CI leaves out. Releases after 0.8 need "release or soak"."""
 PARALLEL_TESTS = f"not ({LONG_TESTS} or newest or default_timeouts or shaped_link or measured_gaps)"
@@ -127,6 +128,11 @@ def assert_pass(config: pytest.Config, pairing: Pairing, patterns: Sequence[str]
 @pytest.mark.parametrize("kind", SAMPLES)
 def test_sample_of_the_last_release_passes(kind: str, pytestconfig: pytest.Config) -> None:
     assert_pass(pytestconfig, *SAMPLES[kind], PARALLEL_TESTS)
+
+
+@pytest.mark.default_timeouts
+def test_production_guide_of_the_last_release_leads_to_a_working_cluster(pytestconfig: pytest.Config) -> None:
+    assert_pass(pytestconfig, "package", [PRODUCTION_GUIDE], f"not ({LONG_TESTS})")
 
 
 @pytest.mark.parametrize("pairing", ["package", "clients"])

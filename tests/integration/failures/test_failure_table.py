@@ -38,11 +38,9 @@ needs_chromium = pytest.mark.skipif(chromium_path() is None, reason="needs Chrom
 
 IN_LONG_CALL = {((MEDIA,), BLOCKED), ((HOME,), KILL)}
 """Cases that also occur in the call that outlasts its first token, which has to wait anyway."""
-IN_COMBINED_CASE = {((OWNER,), POWER_LOSS), ((HOME,), STALL)}
-"""Cases whose outcomes the power loss of owner and home shows, too. Each case with a silent home takes a minute."""
 ONE_OF_EACH_ROW = {(row.roles, row.failures[index % len(row.failures)]) for index, row in enumerate(ROWS)}
 """One case of each row. Rows with several failures contribute different ones."""
-IN_CI = ONE_OF_EACH_ROW - IN_LONG_CALL - IN_COMBINED_CASE
+IN_CI = ONE_OF_EACH_ROW - IN_LONG_CALL
 CASES = [
     pytest.param(
         roles,
