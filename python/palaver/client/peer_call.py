@@ -217,9 +217,14 @@ class PeerCall:
         return self._pc.connectionState == "closed" and not self.has_expired
 
     @property
+    def is_closing(self) -> bool:
+        """Whether the connection takes no further description. aiortc stops its sections before its state changes."""
+        return self._pc.signalingState == "closed"
+
+    @property
     def lacks_section(self) -> bool:
         """Whether a local track has no media section, and an offer can add one now."""
-        if self.offering:
+        if self.offering or self.is_closing:
             return False
         if not self.is_negotiated:
             return self._is_offer_due

@@ -140,6 +140,8 @@ class PeerNegotiator:
             return
         if self.call.is_hung_up:  # the error is only a consequence
             return await self.call.close()
+        if self.call.is_closing:  # the next step replaces the connection or ends the call
+            return await asyncio.sleep(0)
         _log.warning("the negotiation with %s failed", self.call.peer, exc_info=error)
         self.call.report_problem(f"the negotiation failed: {_describe(error)}")
         self._settle_first_offer(error)
