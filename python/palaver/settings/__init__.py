@@ -3,6 +3,7 @@
 from palaver.settings.dev import dev_settings as dev_settings
 from palaver.settings.groups import AcmeSettings as AcmeSettings
 from palaver.settings.groups import AgentSettings as AgentSettings
+from palaver.settings.groups import AnonymousSettings as AnonymousSettings
 from palaver.settings.groups import AuthSettings as AuthSettings
 from palaver.settings.groups import ClusterSettings as ClusterSettings
 from palaver.settings.groups import DiagnosticsSettings as DiagnosticsSettings

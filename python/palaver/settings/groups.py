@@ -255,6 +255,28 @@ class AuthSettings(Struct, frozen=True, forbid_unknown_fields=True):
     ] = True
 
 
+class AnonymousSettings(Struct, frozen=True, forbid_unknown_fields=True):
+    origins: Annotated[
+        Texts,
+        "Origins of the pages that may connect without a token, in the syntax of gateway.origins. Any entry also admits all "
+        "programs that are not browsers. Empty: every client needs a token.",
+    ] = ()
+    rooms: Annotated[Texts, "Patterns of the rooms that anonymous clients may enter, in which * matches any text."] = (
+        "anonymous-*",
+    )
+    rooms_per_address: Annotated[Count, "Maximum rooms with anonymous clients from one address, which may be a NAT."] = 100
+    names_per_address: Annotated[Count, "Maximum PeerJS ids and y-webrtc subscriptions from one address."] = 1000
+    messages_per_second: Annotated[
+        Count, "Sustained messages from one address. A burst may have those of twenty seconds."
+    ] = 500
+    message_bytes_per_second: Annotated[
+        Bytes, "Sustained size of the messages from one address. A burst may have that of twenty seconds."
+    ] = 1024 * 1024
+    relayed_bytes_per_hour: Annotated[Bytes, "Maximum bytes that the built-in TURN server relays for one address."] = (
+        1 << 30
+    )
+
+
 class LimitSettings(Struct, frozen=True, forbid_unknown_fields=True):
     rooms: Annotated[Count, "Maximum open rooms per node."] = 50_000
     sessions: Annotated[Count, "Maximum joined or suspended sessions per node."] = 100_000
@@ -760,6 +782,7 @@ class Settings(Struct, frozen=True, forbid_unknown_fields=True):
     agents: AgentSettings = AgentSettings()
     acme: AcmeSettings = AcmeSettings()
     turn: TurnSettings = TurnSettings()
+    anonymous: AnonymousSettings = AnonymousSettings()
 
     @property
     def has_gateway_tls(self) -> bool:

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from palaver.settings.describe import all_settings
 from palaver.settings.groups import (
     AgentSettings,
+    AnonymousSettings,
     AuthSettings,
     DiagnosticsSettings,
     EventSettings,
@@ -26,6 +27,7 @@ from palaver.settings.groups import (
 # Settings that take effect at a reload, by group; None means all of the group. Everything else needs a restart.
 RELOADABLE: Final[dict[str, frozenset[str] | None]] = {
     "agents": None,
+    "anonymous": None,
     "auth": None,
     "cluster": frozenset({"authorities", "keys"}),
     "diagnostics": None,
@@ -119,6 +121,7 @@ class LiveSettings:
     """
 
     agents: AgentSettings
+    anonymous: AnonymousSettings
     auth: AuthSettings
     diagnostics: DiagnosticsSettings
     events: EventSettings
