@@ -46,6 +46,7 @@ from palaver.rooms.observer import EXTERNAL_ACTOR
 from palaver.rooms.participant import Participant
 from palaver.rooms.reserved import REGISTRY
 from palaver.rooms.rights import (
+    ANONYMOUS_PREFIX,
     RANK,
     Claims,
     Grants,
@@ -328,6 +329,8 @@ def read_payload(
         wide_names = False  # an agent worker's names must fit WorkerClaim, or bans would miss its agents
     if payload.sub and (violation := name_violation(payload.sub, is_wide=wide_names)):
         raise _invalid_claims(violation, "$.sub")
+    if payload.sub and payload.sub.startswith(ANONYMOUS_PREFIX):
+        raise _invalid_claims(f"identities that begin with {ANONYMOUS_PREFIX} are those of anonymous clients", "$.sub")
     if video.room and (violation := name_violation(video.room, is_wide=wide_names)):
         raise _invalid_claims(violation, "$.video.room")
     return payload

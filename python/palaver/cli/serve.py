@@ -114,10 +114,11 @@ def serve(
 
     def load_settings() -> Settings:
         settings = sources.load(config, environ=os.environ, overrides=flags, state=state_dir, read_secret=read_secret)
-        if not settings.auth.keys and not settings.auth.jwks:
+        if not (settings.auth.keys or settings.auth.jwks or settings.anonymous.origins):
             raise SettingsError(
                 f"{config or 'settings'}: auth.keys is empty, so no client could join: add a key there or in "
-                "PALAVER_AUTH__KEYS__<id>, or key sets in auth.jwks; --domain and `palaver dev` create a key"
+                "PALAVER_AUTH__KEYS__<id>, or key sets in auth.jwks, or set anonymous.origins; --domain and "
+                "`palaver dev` create a key"
             )
         directory = find_state_dir(state_dir, settings)
         settings = replace(settings, node=replace(settings.node, state_dir=str(directory)))

@@ -246,6 +246,12 @@ class WorkerClaim(Struct, frozen=True, array_like=True):
 
 OWN_NAME: Final = ""
 """Entry of `Claims.chosen` for the display name. No attribute has this key."""
+ANONYMOUS_PREFIX: Final = "palaver-anonymous-"
+"""Beginning of the identity of every anonymous client. No token may have such an identity."""
+
+
+def is_anonymous(identity: str) -> bool:
+    return identity.startswith(ANONYMOUS_PREFIX)
 
 
 class Claims(Struct, frozen=True):
@@ -287,6 +293,11 @@ class Claims(Struct, frozen=True):
     """Digest of the key that has verified the token. Empty for guests, and in claims from a node of release 0.8."""
     chosen: tuple[str, ...] = ()
     """Keys of the attributes, and OWN_NAME, whose values the holder has chosen or may choose although the claims have them."""
+
+    @property
+    def is_anonymous(self) -> bool:
+        """Whether the holder has neither a token nor an invitation (auth/anonymous.py)."""
+        return self.identity.startswith(ANONYMOUS_PREFIX)
 
     @property
     def has_own_entry(self) -> bool:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import ipaddress
 import re
 import socket
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from functools import lru_cache
 from typing import Final, NamedTuple
@@ -190,6 +190,12 @@ class AllowedOrigins:
     def has_exactly(self, origin: str) -> bool:
         """Return whether an entry without a wildcard names the origin. "null" never counts, because any page can send it."""
         return normalize_origin(origin) in self._exact
+
+    def admits_request(self, origins: Sequence[str]) -> bool:
+        """Return whether a request's Origin headers are one allowed origin, or none while the set has any entry."""
+        if not origins:
+            return bool(self._exact or self._patterns)
+        return len(origins) == 1 and origins[0] in self
 
     def __contains__(self, origin: str) -> bool:
         if self._allows_all or origin in self._exact:

@@ -265,7 +265,9 @@ class AnonymousSettings(Struct, frozen=True, forbid_unknown_fields=True):
         "anonymous-*",
     )
     rooms_per_address: Annotated[Count, "Maximum rooms with anonymous clients from one address, which may be a NAT."] = 100
-    names_per_address: Annotated[Count, "Maximum PeerJS ids and y-webrtc subscriptions from one address."] = 1000
+    names_per_address: Annotated[
+        Count, "Maximum anonymous participants, PeerJS ids and y-webrtc subscriptions from one address."
+    ] = 1000
     messages_per_second: Annotated[
         Count, "Sustained messages from one address. A burst may have those of twenty seconds."
     ] = 500

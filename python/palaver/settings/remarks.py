@@ -41,7 +41,7 @@ TWO_MACHINES_REFUSE: Final = (
 
 def remarks(settings: Settings, environ: Mapping[str, str] = os.environ) -> Iterator[str]:
     """Yield warnings about valid but probably unintended settings, for `palaver check-config` and the log at startup."""
-    if not (settings.auth.keys or settings.auth.jwks):
+    if not (settings.auth.keys or settings.auth.jwks or settings.anonymous.origins):
         yield "auth.keys is empty, so no client could join"
     if not settings.gateway.worker_replicas and settings.gateway.workers == 1:
         yield "gateway.worker_replicas has no effect while gateway.workers is 1"

@@ -5,6 +5,7 @@ from __future__ import annotations
 import ipaddress
 import itertools
 import re
+import unicodedata
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from typing import Any
@@ -149,9 +150,15 @@ def _is_websocket_url(text: str) -> bool:
         return False
 
 
+def _is_room_pattern(text: str) -> bool:
+    return 0 < len(text) <= 128 and text.isprintable() and unicodedata.is_normalized("NFC", text)
+
+
 # list setting, validation function, description of valid entries
 _LIST_RULES: tuple[tuple[str, Callable[[str], object], str], ...] = (
     ("gateway.origins", is_origin_entry, ORIGIN_RULE),
+    ("anonymous.origins", is_origin_entry, ORIGIN_RULE),
+    ("anonymous.rooms", _is_room_pattern, "patterns of 1 to 128 printable characters in Unicode NFC"),
     ("gateway.trusted_proxies", lambda text: is_address(text, ipaddress.ip_network), "IP addresses or networks"),
     ("gateway.alternatives", _is_websocket_url, "ws:// or wss:// URLs"),
     (

@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from msgspec import Struct
 
+from palaver.auth.anonymous import AnonymousAccess
 from palaver.auth.keys import Keys, load_keys
 from palaver.auth.tokens import TokenVerifier
 from palaver.observe.connection_outcomes import ConnectionOutcomes
@@ -146,6 +147,7 @@ class SignalingPlane:
         negotiation = self._negotiation = MediaNegotiator(self.streams, live, within)
         server = self.server = {"node": node, "region": settings.node.region, "version": version}
         self.admission = AdmissionController(live)
+        self.anonymous = AnonymousAccess(live)
         self.writes = WriteQueue(disk_writer)
         self.rulings = BanStore(ledger, live, self.writes, clock)
         self.rulings.retire_expired(wall())
@@ -326,6 +328,7 @@ class SignalingPlane:
             if has_other_keys:
                 self.auth.token_expiry.check_keys()
             self.admission.configure()
+            self.anonymous.configure()
             self.messages.fast_paths.configure()
 
         return apply
