@@ -279,6 +279,15 @@ class _Turn(TypedDict, total=False):
     port: int | str
     advertise: str | PathLike[str]
 
+class _Anonymous(TypedDict, total=False):
+    origins: Sequence[str]
+    rooms: Sequence[str]
+    rooms_per_address: int | str
+    names_per_address: int | str
+    messages_per_second: int | str
+    message_bytes_per_second: int | str
+    relayed_bytes_per_hour: int | str
+
 _Settings = TypedDict(
     "_Settings",
     {
@@ -299,6 +308,7 @@ _Settings = TypedDict(
         "agents": _Agents,
         "acme": _Acme,
         "turn": _Turn,
+        "anonymous": _Anonymous,
         "node.name": str | PathLike[str],
         "node.region": str | PathLike[str],
         "node.state_dir": str | PathLike[str],
@@ -483,6 +493,13 @@ _Settings = TypedDict(
         "turn.enabled": bool | str,
         "turn.port": int | str,
         "turn.advertise": str | PathLike[str],
+        "anonymous.origins": Sequence[str],
+        "anonymous.rooms": Sequence[str],
+        "anonymous.rooms_per_address": int | str,
+        "anonymous.names_per_address": int | str,
+        "anonymous.messages_per_second": int | str,
+        "anonymous.message_bytes_per_second": int | str,
+        "anonymous.relayed_bytes_per_hour": int | str,
     },
     total=False,
 )
@@ -671,4 +688,11 @@ _SettingName: TypeAlias = Literal[
     "turn.enabled",
     "turn.port",
     "turn.advertise",
+    "anonymous.origins",
+    "anonymous.rooms",
+    "anonymous.rooms_per_address",
+    "anonymous.names_per_address",
+    "anonymous.messages_per_second",
+    "anonymous.message_bytes_per_second",
+    "anonymous.relayed_bytes_per_hour",
 ]

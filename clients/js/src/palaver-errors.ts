@@ -90,7 +90,7 @@ export class ConnectionLost extends PalaverError {
 
 /** Probable cause by the HTTP status of a server that opens no WebSocket. The same table is in python/palaver/client/websocket.py. */
 const CAUSES: Readonly<Record<number, string>> = {
-  403: "gateway.origins does not let this client or page in",
+  403: "gateway.origins does not let this client or page in, nor does anonymous.origins",
   404: "the path of the gateway is another, /v1 as a rule",
   426: "a proxy in between does not pass WebSockets on",
   502: "a proxy does not reach the node",

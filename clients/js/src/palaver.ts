@@ -14,7 +14,7 @@
  */
 
 import { AbsentPeers } from "./palaver-absent-peers.js";
-import { Credentials, type Token } from "./palaver-credentials.js";
+import { ANONYMOUS, Credentials, type Token } from "./palaver-credentials.js";
 import { deadline } from "./palaver-deadline.js";
 import { Emitter, type KeyOrString } from "./palaver-emitter.js";
 import { diagnoseHandshake, ConnectionLost, PalaverError, PeerRefused, RequestRefused } from "./palaver-errors.js";
@@ -69,6 +69,8 @@ export interface JoinRequest extends Omit<Join, "token" | "resume" | "room" | "k
   room?: string | undefined;
   /** A token, or the code of an invitation. Without one, the application's `authenticate` decides by the page's cookies. */
   token?: Token | undefined;
+  /** Whether to join anonymously if there is no `token`. The node's `anonymous.origins` and `anonymous.rooms` must allow that. */
+  anonymous?: boolean | undefined;
   /** Whether to repeat the join until it succeeds while a moderator has to admit you, the room is not open yet, or the node is busy or away. */
   wait?: boolean | undefined;
 }
@@ -215,8 +217,8 @@ export class Palaver extends Emitter<ClientEvents> {
    * Connect and join the room. May be called once. Rejects with RequestRefused or ConnectionLost if the first attempt fails, unless `wait`
    * is set. A `token` that is a function is called first, and again when its token is refused or about to expire.
    */
-  async join({ token = "", wait = false, ...rest }: JoinRequest): Promise<void> {
-    await this.#start("join", token, () => this.#joinFirstTime(rest, wait));
+  async join({ token, anonymous, wait = false, ...rest }: JoinRequest): Promise<void> {
+    await this.#start("join", token || (anonymous ? ANONYMOUS : ""), () => this.#joinFirstTime(rest, wait));
   }
 
   /**

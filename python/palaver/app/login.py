@@ -161,6 +161,8 @@ def log_in(
 
     if client.bearer is not None or client.is_local or not isinstance(request := parse_request(head), Request):
         return
+    if client.anonymous is not None and not client.anonymous.allows_tokens:
+        return
     headers = {name: ("; " if name == "cookie" else ", ").join(values) for name, values in request.headers.items()}
     is_secure, host = requested_origin({name.title(): value for name, value in headers.items()}, is_secure)
     # A proxy that terminates TLS need not report the scheme. Only programs send no Origin.

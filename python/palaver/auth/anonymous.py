@@ -21,6 +21,8 @@ from msgspec.structs import replace
 
 from palaver.protocol.errors import ExceededLimit, ProtocolError
 from palaver.protocol.text import name_violation
+from palaver.rooms.observer import LeaveReason
+from palaver.rooms.participant import Participant
 from palaver.rooms.rights import ANONYMOUS_PREFIX, Claims, Grants
 from palaver.rooms.room import Room
 from palaver.settings import AnonymousSettings, LiveSettings
@@ -192,10 +194,11 @@ class AnonymousAccess:
             budget.names += 1
             budget.rooms[room.id] += 1
 
-    def remove_seat(self, room: Room, identity: str, *, is_replaced: bool) -> None:
+    def remove_seat(self, room: Room, participant: Participant, reason: LeaveReason) -> None:
         """Stop counting a participant who has left. The last one of a room counts until the room closes."""
-        if (room.participants or is_replaced) and identity in self._seats.get(room.id, ()):
-            _release(self._seats[room.id].pop(identity), room.id)
+        seats = self._seats.get(room.id)
+        if seats and participant.identity in seats and (room.participants or reason == "replaced"):
+            _release(seats.pop(participant.identity), room.id)
 
     def remove_room(self, room: Room) -> None:
         """Stop counting the participants of a room that has closed, or has moved to another node."""

@@ -122,15 +122,19 @@ class Client:
         on_duplicate: Literal["replace", "reject"] | None = None,
         call: Literal["node", "p2p"] | None = None,
         wait: bool = False,
+        anonymous: bool = False,
     ) -> Room:
         """Join a room and return its state, which is then kept up to date.
 
         Raise RequestRefused, ConnectionLost or TokenUnavailable. `call` is the kind of call if this client creates the room.
         `Room.call` is the actual kind. With `wait`, repeat the join in the state `waiting` while a moderator has to admit the
-        client, the room is not open yet, the node is busy or does not answer, or the token function fails.
+        client, the room is not open yet, the node is busy or does not answer, or the token function fails. With `anonymous`, a
+        client without a token joins anonymously, which the node's `anonymous.origins` must allow.
         """
         if self.state not in ("new", "open"):
             raise ClientError(f"this client is {self.state}; a client can only join once")
+        if anonymous:
+            self._session.allow_anonymous()
         self._session.join_params = {
             "room": room,
             "name": name,

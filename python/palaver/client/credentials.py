@@ -31,6 +31,8 @@ _TOKEN = re.compile(r"""["']?(bearer +)?([\w=+/-]+(\.[\w=+/-]*){2}|\w{18})(~[\w-
 """Pattern of a JWT or invitation code, with what nodes tolerate around one, as in clients/js/src/palaver-credentials.ts."""
 _INVITATION_CODE = re.compile(r"\w{18}", re.ASCII)
 """Pattern of a guest invitation code, used in place of a token. Guests may share a code, so each client adds a random suffix."""
+ANONYMOUS = "anonymous"
+"""Code that an anonymous client uses in place of an invitation's."""
 _EXPIRY = re.compile(r"(\d+):")
 """Expiry time at the start of the username of time-limited TURN credentials (draft-uberti-behave-turn-rest-00)."""
 
@@ -55,7 +57,12 @@ class Credentials:
             token = await _call_token_function(self._source)
         if not self._token:
             self._token, self._fetched_at_ms, self.is_due = token, now_ms(), False
-        return f"{token}~{self._guest_suffix}" if _INVITATION_CODE.fullmatch(token) else token
+        return f"{token}~{self._guest_suffix}" if token == ANONYMOUS or _INVITATION_CODE.fullmatch(token) else token
+
+    def allow_anonymous(self) -> None:
+        """Be anonymous unless the application has supplied a token."""
+        if not self._token and self._source is None:
+            self._token = ANONYMOUS
 
     def check_refusal(self, error: RequestRefused) -> None:
         """If a join has failed for a token that the token function can replace, discard the token and raise TokenUnavailable."""

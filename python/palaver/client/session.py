@@ -326,6 +326,9 @@ class Session:
         self._requests.max_bytes = result.get("limits", {}).get("messageBytes", math.inf)
         return result
 
+    def allow_anonymous(self) -> None:
+        self._credentials.allow_anonymous()
+
     async def token(self) -> str:
         return await self._credentials.token()
 

@@ -40,7 +40,7 @@ NEXT_ADDRESS_SECONDS: Final = 0.25
 """Delay before the next address of a host name is tried in parallel, in seconds (RFC 8305 § 5). A lost machine never answers."""
 SUBPROTOCOL = "palaver.v1"
 _CAUSES: Final = {
-    403: "gateway.origins does not let this client or page in",
+    403: "gateway.origins does not let this client or page in, nor does anonymous.origins",
     404: "the path of the gateway is another, /v1 as a rule",
     426: "a proxy in between does not pass WebSockets on",
     502: "a proxy does not reach the node",

@@ -21,6 +21,8 @@ async def check(target: CheckTarget) -> list[Finding]:
     settings, gateway = target.settings, target.settings.gateway
     if settings.node.domain and not gateway.origins:  # such a server may well have only its own page
         gateway = replace(gateway, origins=("https://" + settings.node.domain,))
+    if not gateway.origins:  # all pages of such a server may be anonymous
+        gateway = replace(gateway, origins=settings.anonymous.origins)
     findings = list(check_settings(gateway, settings.http, settings.acme))
     if target.running is not None:
         findings += [Finding(refusal) for refusal in target.running.report.refused]

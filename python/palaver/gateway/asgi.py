@@ -158,6 +158,7 @@ async def serve(gateway: ClientGateway, scope: Scope, receive: Receive, send: Se
         transport = AsgiTransport(receive, send)
         connection = WebSocketConnection(table, transport, answer.address, answer.bearer, answer.host)
         connection.may_reset = connection.accepts_keepalives = answer.may_reset
+        connection.anonymous = answer.anonymous
         connection.attach(descriptor=-1)
         table.report_start(connection)
         table.log_in(connection, head, scope.get("scheme") == "wss", scope)

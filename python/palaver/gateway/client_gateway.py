@@ -136,6 +136,7 @@ class ClientGateway:
         clock: Callable[[], float] = time.monotonic,
         *,
         token_in_query: bool = False,
+        anonymous_origins: Sequence[str] = (),
         close_seconds: float = 3.0,
         linger_seconds: float = 1.0,
         is_ready: Callable[[], bool] | None = None,
@@ -162,7 +163,8 @@ class ClientGateway:
         self.is_mounted = False
         """Whether clients arrive through a web server, so that the gateway's own port is of no use to them."""
         self._page_ports: tuple[int, ...] = ()
-        self._policy = self._make_policy(settings, token_in_query)
+        self._anonymous_origins = anonymous_origins
+        self._policy = self._make_policy(settings, token_in_query, anonymous_origins)
         self._ticket_secrets = ticket_secrets
         self._tls = GatewayTls.load(settings, self._ticket_secrets)
         self.certificate = read_certificate(settings.tls_certificate)
@@ -307,20 +309,22 @@ class ClientGateway:
             self._local_acceptor.accept_from([self._local_listener])
         return self._local_listener
 
-    def prepare(self, settings: GatewaySettings, *, token_in_query: bool = False) -> Callable[[], None]:
+    def prepare(
+        self, settings: GatewaySettings, *, token_in_query: bool = False, anonymous_origins: Sequence[str] = ()
+    ) -> Callable[[], None]:
         """Validate new settings and return a function that applies them, which cannot fail. Raises SettingsError.
 
         Host, port, path, intervals and the use of TLS must not change. The certificate is read again and applies to new
         handshakes; existing connections are not affected.
         """
-        policy = self._make_policy(settings, token_in_query)
+        policy = self._make_policy(settings, token_in_query, anonymous_origins)
         tls = GatewayTls.load(settings, self._ticket_secrets)
         certificate = read_certificate(settings.tls_certificate)
 
         def apply() -> None:
             if self._find_challenge is None:
                 self._tls, self.certificate, self.certificate_file = tls, certificate, settings.tls_certificate
-            self._policy, self.settings = policy, settings
+            self._policy, self.settings, self._anonymous_origins = policy, settings, anonymous_origins
             self.table.reconfigure(settings)
             if self.is_serving:
                 self.intake.set_policy(policy)
@@ -342,7 +346,7 @@ class ClientGateway:
     def allow_page_ports(self, ports: Iterable[int]) -> None:
         """Allow WebSockets from the web pages that this node serves at these ports, in addition to gateway.origins."""
         self._page_ports = tuple(ports)
-        self._policy = self._make_policy(self.settings, self._policy.token_in_query)
+        self._policy = self._make_policy(self.settings, self._policy.token_in_query, self._anonymous_origins)
 
     async def run(self, host: str | None = None, port: int | None = None) -> None:
         """Serve until `close` is called. If the task is cancelled, connections are closed with code 4001."""
@@ -502,9 +506,16 @@ class ClientGateway:
         """Call `handle_message`. Exists for programs of earlier releases."""
         self.handle_message(websocket, messages)
 
-    def _make_policy(self, settings: GatewaySettings, token_in_query: bool) -> HandshakePolicy:
+    def _make_policy(
+        self, settings: GatewaySettings, token_in_query: bool, anonymous_origins: Sequence[str]
+    ) -> HandshakePolicy:
         return HandshakePolicy(
-            settings.path, settings.origins, settings.trusted_proxies, token_in_query, self._page_ports
+            settings.path,
+            settings.origins,
+            settings.trusted_proxies,
+            token_in_query,
+            self._page_ports,
+            anonymous_origins=anonymous_origins,
         )
 
     def _current_tls(self) -> GatewayTls | None:

@@ -10,6 +10,7 @@ from typing import Any, Final, Self
 
 import msgspec
 
+from palaver.auth.anonymous import AnonymousHandshake
 from palaver.core import FrameError, MessageSizeError
 from palaver.gateway.connection_table import ConnectionTable
 from palaver.gateway.discard_protocol import DiscardProtocol
@@ -314,6 +315,7 @@ class WebSocketConnection(Outbox):
         "_transport",
         "accepts_keepalives",
         "address",
+        "anonymous",
         "authenticated",
         "bearer",
         "fast_path",
@@ -350,6 +352,8 @@ class WebSocketConnection(Outbox):
         self.bearer = bearer
         self.host = host
         self.authenticated = False
+        self.anonymous: AnonymousHandshake | None = None
+        """Record of the handshake if `anonymous.origins` has allowed it."""
         self.is_local = False
         """Whether the client is one of the node's own processes, which stays through a drain and with its worker."""
         self.has_room_hint = False
@@ -663,7 +667,7 @@ class WebSocketConnection(Outbox):
             return
         table = self._table
         successor = WebSocketConnection(table, self._transport, self.address, self.bearer, self.host)
-        successor.is_local, successor.binary = self.is_local, self.binary
+        successor.is_local, successor.binary, successor.anonymous = self.is_local, self.binary, self.anonymous
         successor.may_reset = successor.accepts_keepalives = True
         successor.descriptor, successor.tls = self.descriptor, self.tls
         successor._reader.continue_after(self._reader)

@@ -10,6 +10,7 @@ from http import HTTPStatus
 from typing import Final, NamedTuple
 from urllib.parse import parse_qs
 
+from palaver.auth.anonymous import AnonymousHandshake
 from palaver.gateway.handshake_advice import FORWARD_UPGRADE_HEADERS, OLD_WEBSOCKET_VERSION, PROXY_PROTOCOL
 from palaver.gateway.policy import HandshakePolicy
 from palaver.gateway.refusal import HttpRefusal, quote_untrusted
@@ -68,6 +69,7 @@ class UpgradeOptions(NamedTuple):
     query: str
     protocols: list[str]
     forwarded_for: list[str]
+    anonymous: AnonymousHandshake | None = None
 
 
 class HealthProbe(NamedTuple):
@@ -86,6 +88,7 @@ class AcceptedUpgrade(NamedTuple):
     host: str
     may_reset: bool = False
     """Whether the client has offered RESET_SUBPROTOCOL."""
+    anonymous: AnonymousHandshake | None = None
 
     def response(self) -> bytes:
         accept = b2a_base64(sha1(self.key.encode() + _ACCEPT_GUID).digest(), newline=False)
@@ -184,11 +187,16 @@ def answer_request(head: bytes, peer: str, policy: HandshakePolicy) -> AcceptedU
         target, host, key, origin, protocols, forwarded_for = parsed
         path, _, query = target.partition("?")
         name = host_name(host)
-        if path == policy.path and name is not None and (origin is None or policy.origin_allowed([origin], [host])):
+        origins = () if origin is None else (origin,)
+        is_allowed = origin is None or policy.origin_allowed(origins, [host])
+        anonymous = policy.anonymous_origins and policy.anonymous_handshake(origins, allows_tokens=is_allowed)
+        if anonymous and not is_allowed:  # only the slow path knows the node's own page by X-Forwarded-Host
+            is_allowed = b"x-forwarded-host" not in head.lower()
+        if path == policy.path and name is not None and is_allowed:
             if protocols in _PLAIN_OFFERS and forwarded_for is None and not policy.token_in_query:
-                return AcceptedUpgrade(key, SUBPROTOCOL, None, peer, name, protocols != SUBPROTOCOL)
+                return AcceptedUpgrade(key, SUBPROTOCOL, None, peer, name, protocols != SUBPROTOCOL, anonymous)
             name = _forwarded_name(head, name) if forwarded_for is not None else name
-            options = UpgradeOptions(key, name, query, split_list(protocols), split_list(forwarded_for))
+            options = UpgradeOptions(key, name, query, split_list(protocols), split_list(forwarded_for), anonymous)
             return _accept_upgrade(options, peer, policy)
     return answer_request_slow_path(head, peer, policy)
 
@@ -218,13 +226,15 @@ def answer_request_slow_path(
         advice = f"a client requested the path {quote_untrusted(path)}, but gateway.path is {policy.path}"
         return HttpRefusal(HTTPStatus.NOT_FOUND, "not found", advice=advice)
     origins = request.all("origin") or ([] if keys else parse_qs(query).get("origin", []))
-    if (refusal := origin_refusal(request, origins, policy) or upgrade_refusal(request, origins)) is not None:
+    refusal = origin_refusal(request, origins, policy)
+    anonymous = policy.anonymous_handshake(origins, allows_tokens=refusal is None)
+    if (refusal := (None if anonymous else refusal) or upgrade_refusal(request, origins)) is not None:
         return refusal
     host = host_name(request.all("host")[0])
     assert host is not None, "parse_request has validated the Host header"
     offered, forwarded_for = request.tokens("sec-websocket-protocol"), request.tokens("x-forwarded-for")
     host = _forwarded_name(head, host) if request.all("x-forwarded-for") else host
-    return _accept_upgrade(UpgradeOptions(keys[0], host, query, offered, forwarded_for), peer, policy)
+    return _accept_upgrade(UpgradeOptions(keys[0], host, query, offered, forwarded_for, anonymous), peer, policy)
 
 
 def _forwarded_name(head: bytes, default: str) -> str:
@@ -245,7 +255,7 @@ def origin_refusal(request: Request, origins: list[str], policy: HandshakePolicy
     else:
         remedy = (
             "add its origin to gateway.origins (for this node's own page, this is only needed if a proxy does not forward "
-            "the Host header)"
+            "the Host header), or to anonymous.origins if it has no tokens"
         )
     advice = f"a page from {quote_untrusted(', '.join(origins))} may not connect: {remedy}"
     return HttpRefusal(HTTPStatus.FORBIDDEN, "origin not allowed", advice=advice)
@@ -293,6 +303,7 @@ def _accept_upgrade(options: UpgradeOptions, peer: str, policy: HandshakePolicy)
         address=policy.client_address(peer, options.forwarded_for),
         host=options.host,
         may_reset=RESET_SUBPROTOCOL in protocols,
+        anonymous=options.anonymous,
     )
 
 

@@ -8,6 +8,7 @@ from functools import lru_cache
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from typing import Final
 
+from palaver.auth.anonymous import AnonymousHandshake
 from palaver.errors import SettingsError
 from palaver.settings.addresses import ORIGIN_RULE, AllowedOrigins, is_origin_entry, normalize_origin
 
@@ -37,6 +38,7 @@ class HandshakePolicy:
         page_ports: Iterable[int] = (),
         *,
         is_local: bool = False,
+        anonymous_origins: Sequence[str] = (),
     ) -> None:
         """Validate and compile the rules. `page_ports` are the ports at which this node serves its own web pages."""
         self.path = path
@@ -49,6 +51,7 @@ class HandshakePolicy:
             if not is_origin_entry(origin):
                 raise SettingsError(f"gateway.origins: {origin!r} is not {ORIGIN_RULE}")
         self.origins = AllowedOrigins(origins)
+        self.anonymous_origins = AllowedOrigins(anonymous_origins) if anonymous_origins else None
         self.proxies: list[IPv4Network | IPv6Network] = []
         for proxy in trusted_proxies:
             try:
@@ -68,6 +71,12 @@ class HandshakePolicy:
         if len(origins) > 1:
             return False
         return origins[0] in self.origins or any(self._is_own_page(origins[0], host) for host in hosts)
+
+    def anonymous_handshake(self, origins: Sequence[str], *, allows_tokens: bool) -> AnonymousHandshake | None:
+        """Return the record of a request that `anonymous.origins` allows, or None. `allows_tokens` is `origin_allowed`."""
+        if self.anonymous_origins is None or not self.anonymous_origins.admits_request(origins):
+            return None
+        return AnonymousHandshake(tuple(origins), allows_tokens)
 
     def _is_own_page(self, origin: str, host: str) -> bool:
         """Return whether an Origin is the host of the request itself, or one of this node's own HTTP ports on that host.

@@ -346,7 +346,7 @@ class PendingUpgrade(asyncio.BufferedProtocol):
         connection = WebSocketConnection(
             self._table, self._open_transport(), upgrade.address, upgrade.bearer, upgrade.host
         )
-        connection.is_local = self._policy.is_local
+        connection.is_local, connection.anonymous = self._policy.is_local, upgrade.anonymous
         connection.may_reset = connection.accepts_keepalives = upgrade.may_reset
         connection.has_room_hint = room_hint(head, self._policy.path) is not None
         connection.push_frame(upgrade.response())  # sent with all other frames of this loop turn

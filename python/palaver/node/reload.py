@@ -199,7 +199,11 @@ class SettingsReloader:
         await self._node.key_sets.check(settings.auth)
         return [
             self._node.plane.prepare(settings),
-            self._node.gateway.prepare(settings.gateway, token_in_query=settings.auth.token_in_query),
+            self._node.gateway.prepare(
+                settings.gateway,
+                token_in_query=settings.auth.token_in_query,
+                anonymous_origins=settings.anonymous.origins,
+            ),
             self._node.side_port.prepare(settings.http),
         ]
 

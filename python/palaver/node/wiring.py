@@ -303,6 +303,7 @@ class NodeComponents(NodeParts):
             settings.gateway,
             plane.messages,
             token_in_query=settings.auth.token_in_query,
+            anonymous_origins=settings.anonymous.origins,
             report_refusal=plane.record_gateway_refusal,
             may_read=None if rooms is None else rooms.forwarding.may_read,
             may_write=None if rooms is None else rooms.forwarding.may_write,

@@ -410,6 +410,7 @@ class WorkerHandoff:
                 connection.close(CloseCode.SHUTDOWN, "this node is full")
                 return
             connection.bearer, connection.may_reset = attached.token, client.may_reset
+            connection.anonymous = attached.anonymous
             connection.accepts_keepalives = client.accepts_keepalives or client.may_reset  # 0.8 sends only the latter
             self._signaling.connected(connection, attached.session, attached.last_seq, attached.room, attached.ticket)
             self._gateway.handle_messages(connection, client.messages)

@@ -103,7 +103,7 @@ _SECRET_KEYS: Final = re.compile(
     r"(?:token|secret|password|passwd|authorization|cookie|credential|private_?key|ticket|sdp)s?$", re.IGNORECASE
 )
 _SECRET_TEXTS: Final = re.compile(
-    r"""(?P<keep>\bbearer[.\s]\s*)[^\s"',;]+
+    r"""(?P<keep>\bbearer[.\s]\s*|\banonymous~)[^\s"',;]+
       | (?P<name>\b[\w-]*(?:token|secret|password|credential|ticket)["']?\s*[=:]\s*["']?)[^\s"'&,;}]+
       | \beyJ[\w-]+(?:\.[\w-]*){1,4}
       | \bv=0\r?\n.*""",

@@ -19,6 +19,7 @@ from palaver.records.record_kinds import MEETING_END_KIND, ROOM_CONTENT_KIND
 from palaver.records.replicated_store import ReplicatedEntryStore, VersionedEntry
 from palaver.records.write_queue import Change
 from palaver.rooms.reserved import REGISTRY
+from palaver.rooms.rights import is_anonymous
 from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
 
@@ -69,7 +70,9 @@ class ContentStore:
             return
         saved = [part.save_at_stop() for part in room.parts] if with_parts else []
         parts = {name: state for states in saved for name, state in states.items()}
-        if (messages := [*room.messages.retained.messages.values()]) or parts:
+        # Anonymous clients must not fill the disks of all nodes.
+        messages = [kept for kept in room.messages.retained.messages.values() if not is_anonymous(kept.identity)]
+        if messages or parts:
             self._put(room.id, RoomContent(self.sessions.wall(), messages, parts), until)
 
     def restore(self, room: Room) -> None:

@@ -29,7 +29,7 @@ from palaver.rooms.observer import LeaveReason, Observer, RemovalCause, RoomChan
 from palaver.rooms.participant import Participant
 from palaver.rooms.parts import Features, RoomPart
 from palaver.rooms.reserved import REGISTRY
-from palaver.rooms.rights import ClaimOverrides, Claims, RoomConfigClaim, is_moderator
+from palaver.rooms.rights import ClaimOverrides, Claims, RoomConfigClaim, is_anonymous, is_moderator
 from palaver.rooms.room import Part, Room
 from palaver.rooms.room_timers import ParticipantUpdateThrottle, RoomTimers
 from palaver.rooms.rule_effects import RuleEnforcer
@@ -356,6 +356,7 @@ class SessionManager:
         """Called with close code and close reason before a decision ends a session."""
         self.record_closed: Callable[[Room, str], None] = lambda room, text: None
         self.on_opened: Callable[[Room], None] = lambda room: None
+        self.on_handed_over: Callable[[Room], None] = lambda room: None
         self.on_reload: Callable[[Room, Participant], None] = lambda room, participant: None
         """Called before a participant leaves whose client may return at once."""
         self.on_meeting_ended: Callable[[Room], None] = lambda room: None
@@ -530,9 +531,8 @@ class SessionManager:
             return room or self._open(request.room, request.call)
         if room is None:
             plan = _preset_of(request.claims.room_config)
-            room = self._open(
-                request.room, request.call, self.with_departure(plan) if request.needs_departure_timeout else plan
-            )
+            plan = self.with_departure(plan) if request.needs_departure_timeout else plan
+            room = self._open(request.room, request.call, plan, by_anonymous=request.claims.is_anonymous)
         if (
             request.needs_departure_timeout
             and not request.claims.has_own_entry
@@ -746,6 +746,7 @@ class SessionManager:
         room = self.rooms.pop(id)
         self.index.close(room)
         room.has_moved = True
+        self.on_handed_over(room)
         room.dispatcher.close_audience()
         room.observe("moved_away")
         room.cancel_timers()
@@ -762,8 +763,13 @@ class SessionManager:
             if sink is not None:
                 sink.close(CloseCode.STATE_GAP, "the room continues on another node: resume")
 
-    def _open(self, id: str, call: CallKind, plan: PreparedRoomSettings | None = None) -> Room:
-        """Open a new room with the initial settings `plan`, unless the operator has configured the room in advance."""
+    def _open(
+        self, id: str, call: CallKind, plan: PreparedRoomSettings | None = None, *, by_anonymous: bool = False
+    ) -> Room:
+        """Open a new room with the initial settings `plan`, unless the operator has configured the room in advance.
+
+        `by_anonymous`: an anonymous client opens the room, and must not start the work of features, such as agents.
+        """
         node, epoch = self._owner(id)
         epoch = self.epoch = self.event_ids.next_epoch(max(epoch, self.epoch + 1))
         room = self.create_room(id, epoch)
@@ -781,7 +787,7 @@ class SessionManager:
             self.room_timers.set(room, "end", self.now() + self.settings.rooms.max_seconds)
         self.room_timers.trim_log(room)
         self.on_opened(room)
-        for notify in self.features.on_open:
+        for notify in () if by_anonymous else self.features.on_open:
             notify(room)
         return room
 
@@ -851,7 +857,7 @@ class SessionManager:
     def replace_session(self, participant: Participant, *, is_own: bool = False) -> None:
         """End the session of a participant whose identity joins the room again. `is_own`: the same client joins."""
         session = participant.session
-        if not is_own:
+        if not (is_own or is_anonymous(participant.identity)):  # anybody could displace the records of kicks
             self.record_end(session, CloseCode.REPLACED, JOINED_AGAIN)
         sink, session.sink = session.sink, None
         self._remove_participant(session, "replaced")

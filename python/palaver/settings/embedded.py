@@ -105,7 +105,7 @@ class EmbeddedSettings:
         settings = load(self.file, overrides=self._overrides, base=base, state=state_dir or os.devnull)
         settings = replace(settings, node=replace(settings.node, state_dir=settings.node.state_dir or state_dir))
         cluster = settings.cluster
-        if not (settings.auth.keys or settings.auth.jwks):
+        if not (settings.auth.keys or settings.auth.jwks or settings.anonymous.origins):
             raise SettingsError(f"{where}: auth.keys is empty, so no client could join: add a key, or leave it out")
         if cluster.enabled and not has_keys:
             if not cluster.secret:

@@ -264,7 +264,9 @@ class AnonymousSettings(Struct, frozen=True, forbid_unknown_fields=True):
     rooms: Annotated[Texts, "Patterns of the rooms that anonymous clients may enter, in which * matches any text."] = (
         "anonymous-*",
     )
-    rooms_per_address: Annotated[Count, "Maximum rooms with anonymous clients from one address, which may be a NAT."] = 100
+    rooms_per_address: Annotated[
+        Count, "Maximum rooms with anonymous clients from one address, which may be a NAT."
+    ] = 100
     names_per_address: Annotated[
         Count, "Maximum anonymous participants, PeerJS ids and y-webrtc subscriptions from one address."
     ] = 1000

@@ -11,6 +11,7 @@ from typing import Any, ClassVar, Final, Literal, Union
 import msgspec
 from msgspec import Struct
 
+from palaver.auth.anonymous import AnonymousHandshake
 from palaver.features.leases.reservations import LeaseRequest
 from palaver.links.port import MAX_MESSAGE_BYTES, Links, NodeIncarnation
 from palaver.protocol.errors import ExceededLimit
@@ -111,6 +112,8 @@ class ClientAttached(Message, frozen=True, tag="Arrived"):
     join."""
     ticket: str = ""
     """Resume ticket of this socket. Empty before a join."""
+    anonymous: AnonymousHandshake | None = None
+    """Record of the handshake, without which the client cannot be anonymous."""
 
 
 class ClientDetached(Message, frozen=True, tag="Gone"):

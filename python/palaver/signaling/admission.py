@@ -27,6 +27,7 @@ from palaver.settings import LimitSettings, LiveSettings
 from palaver.settings.addresses import limit_key
 from palaver.signaling.join_queue import JoinKind, JoinQueue
 from palaver.signaling.message import (
+    AnonymousLimits,
     ClientConnectionState,
     Message,
     MessageOrDict,
@@ -101,6 +102,13 @@ separately, once their identity is known."""
 _BROADCAST_BYTES: Final = len(RATE_CLASSES)
 _RECEIVED_BYTES: Final = _BROADCAST_BYTES + 1
 """Index of the limit for received bytes in the rate-limit state of an identity."""
+UPKEEP_METHODS: Final = frozenset({"auth", "refreshToken", "heartbeat", "keepPeers", "leave", "disconnect"})
+"""Methods that, like a resume, only keep or end a session. No other anonymous client can make these requests fail."""
+ANONYMOUS_METHODS: Final = frozenset(METHODS) - {
+    *("claim", "createInvitation", "startRecording"),  # write to disks; a guest would also escape the limits by address
+    *("audioStats", "videoStats", "traceEvent"),  # take megabytes for each participant
+}
+"""Methods that anonymous clients may call. The methods of an application expect callers whom it knows."""
 LARGE_BYTES: Final = 4096
 """Size in bytes above which a message also counts against the byte rate limit, not only against the request rate limit."""
 
@@ -303,6 +311,8 @@ class AdmissionController:
         state = caller.session.state
         if state == "new":
             self._limit_unauthenticated(message)
+        if caller.anonymous is not None:  # first, so that refused requests leave the other limits of the address alone
+            self.admit_anonymous(message, caller.anonymous)
         limit, own, address = self._rate_limits[rule.rate], caller.meter.times, caller.address.times
         identity = None if state == "new" else caller.identity or self._identity_meter(caller)
         meters = (own, address) if identity is None else (own, address, identity.times)
@@ -320,6 +330,16 @@ class AdmissionController:
         if rule.is_broadcast and caller.identity is not None:
             self._charge_bytes(caller.identity.times, message.size, message.now)
         return True
+
+    def admit_anonymous(self, message: Message, limits: AnonymousLimits) -> None:
+        """Charge a request to the budget of an anonymous client's address. Raise ProtocolError rate_limited or forbidden."""
+        if (refusal := limits.budget.charge(message.size, message.now)) is not None:
+            is_upkeep = message.method in UPKEEP_METHODS or getattr(message.params, "resume", None) is not None
+            if not is_upkeep or limits.upkeep.admit(message.now):
+                self.refused["anonymous", "address"] += 1
+                raise _rate_limited(limits.budget.wait_seconds(message.now), refusal)
+        if message.method not in ANONYMOUS_METHODS:
+            raise ProtocolError("forbidden", f"an anonymous client cannot call {message.method}", need="token")
 
     def admits_large(self, caller: ClientConnectionState, size: int, now: float) -> bool:
         """Charge the size of a message above LARGE_BYTES to the byte rate limit of the sender's identity.

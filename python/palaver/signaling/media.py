@@ -26,7 +26,7 @@ from palaver.protocol.types import CallKind, IceServer, Kind, Role, Source
 from palaver.rooms.media_router import RoomMediaRouter
 from palaver.rooms.participant import Participant
 from palaver.rooms.peer_to_peer import filter_sdp, requested_rights
-from palaver.rooms.rights import NO_MEDIA, SOURCES_OF, UNRESTRICTED, Grants, MediaRights
+from palaver.rooms.rights import NO_MEDIA, SOURCES_OF, UNRESTRICTED, Grants, MediaRights, is_anonymous
 from palaver.rooms.room import Room
 from palaver.rooms.session import SignalingSession
 from palaver.rooms.session_manager import JoinRequest, SessionManager
@@ -189,7 +189,9 @@ class StreamRouter:
     # --- choice of a media node ---
 
     def choose_node(self, room: str, client: object = None, identity: str = "") -> MediaNode:
-        """Return the media node for a new participant with this connection. Raise ProtocolError media_unavailable."""
+        """Return the media node for a newcomer with this connection. Raise ProtocolError media_unavailable or forbidden."""
+        if is_anonymous(identity):
+            raise ProtocolError("forbidden", "an anonymous client cannot use the media node", need="token")
         if not self.nodes:
             if self._awaits_media:
                 raise ProtocolError("media_unavailable", "the media node is starting", after_ms=500, retry="same")
@@ -267,8 +269,8 @@ class StreamRouter:
         )
 
     def find_node(self, room: Room, participant: Participant) -> MediaNode | None:
-        """Return a participant's media node, assigning one if needed, or None if there are no media nodes."""
-        return self.assign_node(room, participant) if self.nodes else None
+        """Return a participant's media node, assigning one if needed, or None if the participant can have none."""
+        return self.assign_node(room, participant) if self.nodes and not is_anonymous(participant.identity) else None
 
     def assign(self, room: Room, participant: Participant, node: MediaNode) -> None:
         id = next(id for id, media in self.nodes.items() if media is node)

@@ -10,6 +10,7 @@ from weakref import WeakValueDictionary, ref
 
 from msgspec import UNSET, Raw, Struct, UnsetType
 
+from palaver.auth.anonymous import AddressBudget
 from palaver.protocol.codec import JSON, MSGPACK, Codec
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.conversation import UpdateRoom
@@ -122,6 +123,21 @@ class RateLimitTable:
             yield
 
 
+UPKEEP_PER_SECOND: Final = 2.0
+UPKEEP_BURST: Final = 10
+
+
+class AnonymousLimits:
+    """Rate limits of one anonymous connection."""
+
+    __slots__ = ("budget", "upkeep")
+
+    def __init__(self, budget: AddressBudget) -> None:
+        self.budget = budget
+        self.upkeep = RateLimiter(UPKEEP_PER_SECOND, UPKEEP_BURST)
+        """Allowance for the requests that keep the session alive while others behind the address have used up its budget."""
+
+
 NO_NODES: Final[frozenset[str]] = frozenset()
 """Empty set of failover URLs that all connections share. A separate set for each connection would take 216 bytes."""
 
@@ -226,6 +242,8 @@ class ClientConnectionState:
     """Requests that need a seat and have followed a join that waits for admission. None if no join waits."""
     backlog: ClientBacklog | None = None
     """Input that waits for a later turn of the event loop, or None."""
+    anonymous: AnonymousLimits | None = None
+    """Further rate limits if the client is anonymous."""
 
     @property
     def is_waiting(self) -> bool:

@@ -329,6 +329,7 @@ class SignalingMessageHandler:
         room, participant = session.room, session.participant
         if room is not None and participant is not None:
             room.media.announce_failed_transports(participant)
+        self.auth.take_over_anonymous(caller)
         self.sessions.deliver_all()
 
     def _forward(self, join: Message, messages: list[bytes]) -> None:
@@ -626,6 +627,8 @@ class SignalingMessageHandler:
                 self._respond(caller, reply, None, batch)
             else:
                 size = len(memoryview(entry.params)) if is_batch else len(message)
+                if caller.anonymous is not None:  # the budget also counts the bytes around the params
+                    size = max(size, len(message) // len(requests))
                 if (join := self._handle_request(caller, codec, entry, size, batch)) is not None:
                     return join
         if batch is not None and batch.unanswered:

@@ -13,6 +13,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from palaver.auth.anonymous import AnonymousAccess
 from palaver.auth.tokens import NO_RENEWAL_LIMIT, TokenVerifier, claims_to_renew, signing_key
 from palaver.protocol import events
 from palaver.protocol.close_codes import CloseCode
@@ -50,6 +51,7 @@ class ParticipantMoves:
     administration: ModerationService
     ends: SessionEnds
     verifier: TokenVerifier
+    anonymous: AnonymousAccess
     streams: StreamRouter
     settings: LiveSettings
     wall: Callable[[], float]
@@ -81,6 +83,8 @@ class ParticipantMoves:
             return token, self._claims_of_supplied(token, target, destination)
         own = target.session.token_claims
         assert own is not None, "every participant has a token"
+        if own.is_anonymous:
+            return None, self.anonymous.claims_in(own, destination)
         token = self._sign(_claims_at(destination, claims_to_renew(own, room), target))
         if token is None:
             if not own.grants.admits(destination) or self.verifier.is_key_withdrawn(own):

@@ -148,6 +148,9 @@ class SignalingPlane:
         server = self.server = {"node": node, "region": settings.node.region, "version": version}
         self.admission = AdmissionController(live)
         self.anonymous = AnonymousAccess(live)
+        self.sessions.leave_listeners.append(self.anonymous.remove_seat)
+        self.sessions.close_listeners.append(self.anonymous.remove_room)
+        self.sessions.on_handed_over = self.anonymous.remove_room
         self.writes = WriteQueue(disk_writer)
         self.rulings = BanStore(ledger, live, self.writes, clock)
         self.rulings.retire_expired(wall())
@@ -189,6 +192,8 @@ class SignalingPlane:
             spawn=spawn,
             is_here=self.room_queries.is_here,
             invitations=self.invitations,
+            anonymous=self.anonymous,
+            admission=self.admission,
             refused_joins=self.refused_joins,
         )
         joins = self._joins = SessionHandler(
@@ -218,6 +223,7 @@ class SignalingPlane:
             administration=self.administration,
             ends=self.ends,
             verifier=self.verifier,
+            anonymous=self.anonymous,
             streams=self.streams,
             settings=live,
             wall=wall,
@@ -320,6 +326,7 @@ class SignalingPlane:
 
         def apply() -> None:
             has_other_keys = settings.auth.keys != self._settings.auth.keys
+            has_other_anonymous = settings.anonymous != self._settings.anonymous
             restricts_creation = self._settings.rooms.auto_create and not settings.rooms.auto_create
             self._settings.replace(settings)
             for room in self.sessions.rooms if restricts_creation else ():
@@ -328,7 +335,9 @@ class SignalingPlane:
             if has_other_keys:
                 self.auth.token_expiry.check_keys()
             self.admission.configure()
-            self.anonymous.configure()
+            if has_other_anonymous:
+                self.anonymous.configure()
+                self.auth.check_anonymous_sessions()
             self.messages.fast_paths.configure()
 
         return apply

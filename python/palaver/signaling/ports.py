@@ -11,6 +11,7 @@ from typing import Final, Literal, Protocol, TypeGuard
 
 from msgspec import Struct
 
+from palaver.auth.anonymous import AddressBudget, AnonymousHandshake
 from palaver.errors import PalaverError
 from palaver.native import ClientProxy, FastPath
 from palaver.protocol.errors import ExceededLimit
@@ -31,8 +32,28 @@ Direction = Literal["send", "recv"]
 TransportState = Literal["new", "connecting", "connected", "failed", "closed"]
 
 
-FastPathHandler = FastPath | ClientProxy
-"""Native handler that gets a client's messages before Python: FastPath for a local room, ClientProxy for a remote one."""
+class MeteredFastPath(Struct):
+    """Fast path of an anonymous client, whose messages must pass the budget of its address first."""
+
+    native: FastPath
+    budget: AddressBudget
+    clock: Callable[[], float]
+
+    def take(self, buffer: object, size: int, max_payload: int) -> tuple[int, int, int]:
+        """Leave all frames of a read to the parser, whose messages arrive at `pass_on`."""
+        return 0, 0, 0
+
+    def pass_on(self, message: bytes) -> bool:
+        """Handle and charge a message. Return False, with nothing charged, if the slow path must handle or refuse it."""
+        if self.budget.charge(len(message), self.clock()) is not None:
+            return False
+        if not (is_handled := self.native.pass_on(message)):
+            self.budget.refund(len(message))
+        return is_handled
+
+
+FastPathHandler = FastPath | MeteredFastPath | ClientProxy
+"""Handler that gets a client's messages before the router: a fast path for a local room, ClientProxy for a remote one."""
 
 
 class BadSdp(PalaverError):
@@ -124,6 +145,11 @@ def is_pausable(connection: Connection) -> TypeGuard[PausableConnection]:
 def accepts_keepalives(connection: Connection) -> bool:
     """Return whether the connection is a socket at this node whose client expects keepalive notifications."""
     return getattr(connection, "accepts_keepalives", False)
+
+
+def anonymous_handshake(connection: object) -> AnonymousHandshake | None:
+    """Return the record of a handshake that `anonymous.origins` has allowed. Clients of other protocols have none."""
+    return getattr(connection, "anonymous", None)
 
 
 class Span(Protocol):

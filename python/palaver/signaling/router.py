@@ -35,7 +35,7 @@ from palaver.signaling.message import (
     Resume,
     Wait,
 )
-from palaver.signaling.ports import ClientForwarder, Connection, FastPathHandler, RoomDirectory
+from palaver.signaling.ports import ClientForwarder, Connection, FastPathHandler, MeteredFastPath, RoomDirectory
 
 AcceptedMessage = tuple[str, str, str, int, list[SignalingSession]]
 """Chat message that the fast path may send: the sender's peer id and identity, the message's id and time, and the recipients."""
@@ -265,7 +265,11 @@ class FastPathFactory:
         if room is None or participant is None:
             return  # the client has left meanwhile
         meters = [meter.times for meter in self._admission.meters_of(caller)]
-        connection.fast_path = FastPath(self._shared, session, connection, room.log, participant.peer, meters)
+        native = FastPath(self._shared, session, connection, room.log, participant.peer, meters)
+        anonymous = caller.anonymous
+        connection.fast_path = (
+            native if anonymous is None else MeteredFastPath(native, anonymous.budget, self._sessions.now)
+        )
 
 
 MAX_REPLY_BYTES: Final = 3 << 20

@@ -10,6 +10,7 @@ from typing import Any
 import msgspec
 
 from harness.processes.settings import KEY_ID, SECRET, node_settings
+from palaver.auth.anonymous import AnonymousHandshake
 from palaver.auth.tokens import mint
 from palaver.features.app_methods.methods import run_without_limits
 from palaver.features.catalog import register_features
@@ -62,6 +63,7 @@ class Client:
         self.host = "127.0.0.1"
         self.binary = binary
         self.authenticated = False
+        self.anonymous: AnonymousHandshake | None = None
         self.fast_path: FastPath | None = None
         self.closed: tuple[int, str] | None = None
         self.sheds = False

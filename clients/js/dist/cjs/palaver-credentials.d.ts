@@ -3,6 +3,8 @@ import { PalaverError } from "./palaver-errors.js";
 import type { Palaver } from "./palaver.js";
 /** A JWT, an invitation code, or a function that returns either. The client calls a function only when it has no token that will last. */
 export type Token = string | (() => string | Promise<string>);
+/** Code that an anonymous client uses in place of an invitation's. */
+export declare const ANONYMOUS = "anonymous";
 export declare const isInvitation: (token: string) => boolean;
 /** Return a string that identifies a JWT's identity and room, and so survives a renewal. Return a token that is no JWT unchanged. */
 export declare function holderOf(token: string): string;

@@ -1,6 +1,6 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.Credentials = exports.isInvitation = void 0;
+exports.Credentials = exports.isInvitation = exports.ANONYMOUS = void 0;
 exports.holderOf = holderOf;
 const palaver_deadline_js_1 = require("./palaver-deadline.js");
 const palaver_errors_js_1 = require("./palaver-errors.js");
@@ -11,6 +11,7 @@ const TOKEN_MS = 10_000;
 const FRESH_MS = 5000;
 const TOKEN = /^["']?(bearer +)?([\w=+/-]+(\.[\w=+/-]*){2}|\w{18})(~[\w-]+)?["']?$/i;
 const INVITATION_CODE = /^\w{18}$/;
+exports.ANONYMOUS = "anonymous";
 const GUEST_KEY_PREFIX = "palaver.guest.";
 const LOCK_TIMEOUT_MS = 500;
 const isInvitation = (token) => INVITATION_CODE.test(token);
@@ -62,7 +63,7 @@ class Credentials {
             token = await callTokenFunction(this.#source, this.ended);
         if (!this.#token)
             [this.#token, this.#ageMs] = [token, (0, palaver_deadline_js_1.stopwatch)()];
-        if ((0, exports.isInvitation)(token) && !this.#passes.has(token))
+        if (((0, exports.isInvitation)(token) || token === exports.ANONYMOUS) && !this.#passes.has(token))
             this.#passes.set(token, acquirePass(token));
         return (await this.#passes.get(token))?.text ?? (token || undefined);
     }

@@ -57,7 +57,7 @@ class ConnectionLost extends PalaverError {
 }
 exports.ConnectionLost = ConnectionLost;
 const CAUSES = {
-    403: "gateway.origins does not let this client or page in",
+    403: "gateway.origins does not let this client or page in, nor does anonymous.origins",
     404: "the path of the gateway is another, /v1 as a rule",
     426: "a proxy in between does not pass WebSockets on",
     502: "a proxy does not reach the node",

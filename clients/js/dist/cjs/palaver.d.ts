@@ -62,6 +62,8 @@ export interface JoinRequest extends Omit<Join, "token" | "resume" | "room" | "k
     room?: string | undefined;
     /** A token, or the code of an invitation. Without one, the application's `authenticate` decides by the page's cookies. */
     token?: Token | undefined;
+    /** Whether to join anonymously if there is no `token`. The node's `anonymous.origins` and `anonymous.rooms` must allow that. */
+    anonymous?: boolean | undefined;
     /** Whether to repeat the join until it succeeds while a moderator has to admit you, the room is not open yet, or the node is busy or away. */
     wait?: boolean | undefined;
 }
@@ -92,7 +94,7 @@ export declare class Palaver extends Emitter<ClientEvents> {
      * Connect and join the room. May be called once. Rejects with RequestRefused or ConnectionLost if the first attempt fails, unless `wait`
      * is set. A `token` that is a function is called first, and again when its token is refused or about to expire.
      */
-    join({ token, wait, ...rest }: JoinRequest): Promise<void>;
+    join({ token, anonymous, wait, ...rest }: JoinRequest): Promise<void>;
     /**
      * Connect with a token without joining a room, for requests that need none. `join` may follow. Rejects as `join` does. The client closes
      * after a failure, and after a lost connection before `join`. `room` is the room of that join, for load balancers, if the token does not

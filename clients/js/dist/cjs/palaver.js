@@ -110,8 +110,8 @@ class Palaver extends palaver_emitter_js_1.Emitter {
     get leases() {
         return this.#room.leases.prune();
     }
-    async join({ token = "", wait = false, ...rest }) {
-        await this.#start("join", token, () => this.#joinFirstTime(rest, wait));
+    async join({ token, anonymous, wait = false, ...rest }) {
+        await this.#start("join", token || (anonymous ? palaver_credentials_js_1.ANONYMOUS : ""), () => this.#joinFirstTime(rest, wait));
     }
     authenticate(token = "", room) {
         return this.#start("authenticate", token, async () => {

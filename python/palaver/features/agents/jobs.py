@@ -16,7 +16,7 @@ from palaver.protocol.types import LIVEKIT_KIND
 from palaver.rooms.observer import LeaveReason, RemovalCause
 from palaver.rooms.participant import Participant
 from palaver.rooms.parts import RoomCopy, RoomPart
-from palaver.rooms.rights import Claims, is_dependent
+from palaver.rooms.rights import Claims, is_anonymous, is_dependent
 from palaver.rooms.room import Room
 
 ROOM_AGENT: Final = "livekit-room"
@@ -292,8 +292,9 @@ def is_agent(participant: Participant) -> bool:
 
 
 def is_caller(participant: Participant) -> bool:
-    """Return whether agents serve a participant. Agents, avatars, recorders and hidden participants are no callers."""
-    return not (is_dependent(participant.grants, participant.attributes) or participant.hidden)
+    """Return whether agents serve a participant. Agents, avatars, recorders, hidden and anonymous ones are no callers."""
+    is_excluded = participant.hidden or is_anonymous(participant.identity)
+    return not (is_excluded or is_dependent(participant.grants, participant.attributes))
 
 
 def has_callers(room: Room) -> bool:

@@ -12,6 +12,8 @@ const FRESH_MS = 5000;
 const TOKEN = /^["']?(bearer +)?([\w=+/-]+(\.[\w=+/-]*){2}|\w{18})(~[\w-]+)?["']?$/i;
 /** Format of an invitation code. Applications pass the code to the client as its token. */
 const INVITATION_CODE = /^\w{18}$/;
+/** Code that an anonymous client uses in place of an invitation's. */
+export const ANONYMOUS = "anonymous";
 /** Prefix of the Web Storage key under which the browser keeps its guest id for an invitation. The invitation code completes the key. */
 const GUEST_KEY_PREFIX = "palaver.guest.";
 /** Time that a reloaded page waits until the browser releases the lock of the previous page, in ms. */
@@ -76,7 +78,7 @@ export class Credentials {
             token = await callTokenFunction(this.#source, this.ended);
         if (!this.#token)
             [this.#token, this.#ageMs] = [token, stopwatch()];
-        if (isInvitation(token) && !this.#passes.has(token))
+        if ((isInvitation(token) || token === ANONYMOUS) && !this.#passes.has(token))
             this.#passes.set(token, acquirePass(token));
         return (await this.#passes.get(token))?.text ?? (token || undefined);
     }

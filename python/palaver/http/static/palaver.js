@@ -13,7 +13,7 @@
  * same events, so listeners need no second code path. When a node shuts down, the client continues at another one.
  */
 import { AbsentPeers } from "./palaver-absent-peers.js";
-import { Credentials } from "./palaver-credentials.js";
+import { ANONYMOUS, Credentials } from "./palaver-credentials.js";
 import { deadline } from "./palaver-deadline.js";
 import { Emitter } from "./palaver-emitter.js";
 import { diagnoseHandshake, ConnectionLost, PalaverError, PeerRefused, RequestRefused } from "./palaver-errors.js";
@@ -149,8 +149,8 @@ export class Palaver extends Emitter {
      * Connect and join the room. May be called once. Rejects with RequestRefused or ConnectionLost if the first attempt fails, unless `wait`
      * is set. A `token` that is a function is called first, and again when its token is refused or about to expire.
      */
-    async join({ token = "", wait = false, ...rest }) {
-        await this.#start("join", token, () => this.#joinFirstTime(rest, wait));
+    async join({ token, anonymous, wait = false, ...rest }) {
+        await this.#start("join", token || (anonymous ? ANONYMOUS : ""), () => this.#joinFirstTime(rest, wait));
     }
     /**
      * Connect with a token without joining a room, for requests that need none. `join` may follow. Rejects as `join` does. The client closes

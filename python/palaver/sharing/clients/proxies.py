@@ -25,7 +25,7 @@ from palaver.sharing.clients.resume_point import ResumePoint, tracked_frames
 from palaver.sharing.ownership import Ownership
 from palaver.signaling.message import answer_heartbeat, as_heartbeat
 from palaver.signaling.message_handler import SignalingMessageHandler
-from palaver.signaling.ports import Connection, ForwardedClient, accepts_keepalives
+from palaver.signaling.ports import Connection, ForwardedClient, accepts_keepalives, anonymous_handshake
 
 RETRY_MS: Final = 500
 MAX_BUFFERED_BYTES: Final = 4 << 20
@@ -177,6 +177,7 @@ class ClientProxies:
                 proxy.token,
                 resume_point.last_seq,
                 resume_point.ticket,
+                anonymous_handshake(connection),
             )
             if self.hand_off is not None and self.hand_off(owner, attached, connection, buffered):
                 self._forget(proxy)

@@ -32,6 +32,7 @@ class RemoteClient(Outbox):
         "_link",
         "_links",
         "address",
+        "anonymous",
         "authenticated",
         "bearer",
         "fast_path",
@@ -60,6 +61,7 @@ class RemoteClient(Outbox):
         self.number = attached.client
         """Id of the client's connection at the node that has its socket."""
         self.address = attached.address
+        self.anonymous = attached.anonymous
         self.bearer = attached.token
         self.host = attached.host
         self.binary = attached.binary

@@ -1,4 +1,4 @@
-"""Authentication with tokens and invitations, renewal of tokens, and disconnection after repeated failures."""
+"""Authentication with tokens, invitations and anonymous passes, renewal of tokens, and disconnection after repeated failures."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from dataclasses import dataclass
 from typing import Any, Final, get_args
 
+from palaver.auth.anonymous import PASS_PREFIX, AnonymousAccess
 from palaver.auth.tokens import (
     ACCEPTED,
     KEY_WITHDRAWN,
@@ -35,10 +36,18 @@ from palaver.records.invitations import Invitations
 from palaver.rooms.rights import ClaimOverrides, Claims, RequiredGrant
 from palaver.rooms.session import SignalingSession
 from palaver.rooms.session_manager import SessionManager
+from palaver.rooms.turns import in_steps
 from palaver.settings import LiveSettings
-from palaver.signaling.admission import RefusedJoins, require_grant, require_moderator, require_publishing
+from palaver.signaling.admission import (
+    AdmissionController,
+    RefusedJoins,
+    require_grant,
+    require_moderator,
+    require_publishing,
+)
 from palaver.signaling.media import StreamRouter
 from palaver.signaling.message import (
+    AnonymousLimits,
     ClientConnectionState,
     Forward,
     HandlerMethod,
@@ -48,7 +57,7 @@ from palaver.signaling.message import (
     Wait,
     ask_again,
 )
-from palaver.signaling.ports import KeyRefreshPending
+from palaver.signaling.ports import KeyRefreshPending, anonymous_handshake
 
 log = logging.getLogger(__name__)
 
@@ -81,6 +90,8 @@ class AuthHandler:
     spawn: Callable[[Coroutine[Any, Any, None]], object]
     is_here: Callable[[str], bool]
     invitations: Invitations
+    anonymous: AnonymousAccess
+    admission: AdmissionController
     refused_joins: RefusedJoins
     refetch_keys: Callable[[], Awaitable[None] | None] = lambda: None
     """Function that fetches the key sets again for a token with an unknown key. Returns None if the last fetch was too recent."""
@@ -104,8 +115,10 @@ class AuthHandler:
         return {"auth": self.auth, "validateToken": self.validate_token, "refreshToken": self.refresh_token}
 
     def known_claims(self, token: str) -> Claims | None:
-        """Return the claims of a recently valid token or invitation code, even if it has expired since; otherwise None."""
+        """Return the claims of a recently valid token, invitation code or pass, even if it has expired since; otherwise None."""
         try:
+            if token.startswith(PASS_PREFIX):
+                return self.anonymous.claims_of(token)
             return self.invitations.claims_of(token) or self.verifier.claims_of(token)
         except ProtocolError:
             return None
@@ -115,7 +128,10 @@ class AuthHandler:
     def authenticate_handshake(self, caller: ClientConnectionState, bearer: str) -> None:
         """Authenticate a client by the token from the handshake. Close the connection if the token is invalid."""
         try:
-            self.assign_claims(caller, self._verify(bearer, caller))
+            claims = self._verify(bearer, caller)
+            if claims.is_anonymous:
+                self._limit_anonymous(caller)
+            self.assign_claims(caller, claims)
         except KeyRefreshPending as pending:
             self.spawn(self._authenticate_later(caller, bearer, pending))
         except ProtocolError as error:
@@ -166,6 +182,10 @@ class AuthHandler:
             raise
         if session.client_id not in (None, claims.identity):
             raise ProtocolError("forbidden", "a new token must have the same identity as the session")
+        if not claims.is_anonymous:
+            message.caller.anonymous = None  # an earlier, refused request may have been anonymous
+        elif message.caller.anonymous is None:  # admission could not know yet that this request is anonymous
+            self.admission.admit_anonymous(message, self._limit_anonymous(message.caller))
         return claims
 
     def assign_claims(
@@ -231,6 +251,37 @@ class AuthHandler:
             self.refused_joins.record(address, error.reason, str(error), identity, room)
             raise
 
+    # --- anonymous clients ---
+
+    def _limit_anonymous(self, caller: ClientConnectionState) -> AnonymousLimits:
+        caller.anonymous = AnonymousLimits(self.anonymous.budget(caller.connection.address))
+        return caller.anonymous
+
+    def take_over_anonymous(self, caller: ClientConnectionState) -> None:
+        """Apply this node's settings and limits to a client whose session comes from another node, if it is anonymous."""
+        claims, room = caller.session.claims, caller.session.room
+        if claims is not None and claims.is_anonymous and room is not None:
+            self.anonymous.add_seat(room, claims.identity, self._limit_anonymous(caller).budget)
+            self._check_anonymous_session(caller.session)
+
+    def check_anonymous_sessions(self) -> None:
+        """End the anonymous sessions that the settings no longer allow. Must be called after a change of these settings."""
+        self.sessions.turns.run(None, in_steps(self.sessions.index.list_authenticated(), self._check_anonymous_session))
+
+    def _check_anonymous_session(self, session: SignalingSession) -> None:
+        claims, sink = session.claims, session.sink
+        if claims is None or not claims.is_anonymous or session.state == "gone":
+            return
+        try:
+            if sink is not None:
+                self.anonymous.check_handshake(anonymous_handshake(sink))
+            if session.room_id is not None:
+                self.anonymous.claims_in(claims, session.room_id)
+        except ProtocolError as error:
+            self.sessions.end(session, "kicked")  # needs no record, because the settings refuse the resume
+            if sink is not None:
+                sink.close(CloseCode.BAD_TOKEN, str(error))
+
     # --- methods ---
 
     def auth(self, message: Message, params: Auth) -> AuthResult | Wait:
@@ -285,6 +336,8 @@ class AuthHandler:
             require_grant(claims, "roomList")
             return None
         room = params.room or session.room_id or claims.grants.room
+        if claims.is_anonymous:
+            claims = self.anonymous.claims_in(claims, room)
         claims.grants.check_room(room)
         self.check_bans(claims, room)
         if action == "enter":
@@ -325,6 +378,8 @@ class AuthHandler:
         if params.token is not None:
             if isinstance(newer := self.claims_of(message, params.token), Wait):
                 return newer
+            if newer.is_anonymous and session.room_id is not None:
+                newer = self.anonymous.claims_in(newer, session.room_id)
             if session.room_id is not None and not newer.grants.admits(session.room_id):
                 raise ProtocolError(
                     "forbidden", "the token is for another room than the one that you are in", need="room"
@@ -336,7 +391,9 @@ class AuthHandler:
             current = session.token_claims
             assert current is not None, "the method requires an authenticated session"
             self.check_bans(current, session.room_id)
-            if not current.invitation and not isinstance(current.private, dict):  # guests and logins have no token
+            if not (
+                current.invitation or current.is_anonymous or isinstance(current.private, dict)
+            ):  # these have no token
                 renewed = self.verifier.reissue(
                     claims_to_renew(current, session.room), is_in_room=session.room is not None
                 )
@@ -352,10 +409,18 @@ class AuthHandler:
     # --- verification ---
 
     def _verify(self, token: str, caller: ClientConnectionState | None = None) -> Claims:
-        """Return the claims of a valid token or invitation code.
+        """Return the claims of a valid token, invitation code or anonymous pass, which the origin of `caller` must allow.
 
         Raise ProtocolError, or KeyRefreshPending if the token's key is unknown and the issuers' key sets are being fetched again.
         """
+        handshake = None if caller is None else anonymous_handshake(caller.connection)
+        if token.startswith(PASS_PREFIX):  # not in the statistics, which judge the issuers of tokens
+            if caller is not None:
+                self.anonymous.check_handshake(handshake)
+            return self.anonymous.claims_of(token)
+        if handshake is not None and not handshake.allows_tokens:
+            rule = "gateway.origins does not list the origin of this page, which may only join anonymously"
+            raise ProtocolError("forbidden", rule, need="origin")
         claims = self._counting_refusals(self._verify_participant, token, caller)
         self.tokens.count(ACCEPTED)
         return claims

@@ -11,6 +11,7 @@ from typing import Final, Protocol
 from msgspec import Raw
 from msgspec.structs import replace
 
+from palaver.auth.anonymous import AnonymousAccess
 from palaver.construction import part_of_node
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.errors import ProtocolError, optional_data
@@ -113,6 +114,7 @@ class JoinAuthenticator(Protocol):
     def check_bans(self, claims: Claims, room: str | None) -> None: ...
 
     invitations: Invitations
+    anonymous: AnonymousAccess
 
 
 @part_of_node("node.router.route(message)")
@@ -168,6 +170,8 @@ class SessionHandler:
         check_name(params.room, "$.room", is_wide=is_wide)
         if isinstance(claims := self.auth.claims_of(message, params.token), Wait):
             return claims
+        if message.caller.anonymous is not None:
+            claims = self.auth.anonymous.claims_in(claims, params.room)
         claims.grants.check_room(params.room)
         if params.data_packets:  # the mark of a door whose protocol has a stricter default
             claims = claims.without_default_metadata_grant()
@@ -355,6 +359,8 @@ class SessionHandler:
         for part in self.sessions.rooms[room].parts if room in self.sessions.rooms else ():
             part.check_join(claims)
         self._check_wide_names(claims, room, None)
+        if claims.is_anonymous:
+            self._require_peer_to_peer(room)
         if (lock := self._find_lock(claims, room, self.sessions.rules_at(room))) is not None:
             raise _locked(lock)
         self.check_free_place(claims, room)
@@ -394,11 +400,19 @@ class SessionHandler:
         for feature in self.features if request.claims.has_own_entry else ():
             feature.check_join(request.claims, request.room)
         self._check_wide_names(request.claims, request.room, params)
+        if (limits := message.caller.anonymous) is not None:
+            self._require_peer_to_peer(request.room)
+            self.auth.anonymous.check_seat(request.room, request.claims.identity, limits.budget)
         check_attributes(request.all_attributes)
         if is_final:
             self.publishing.check_all(request, params.producers, params.offer)
         self._check_room_access(message, request, rules)
         self.check_place(request)
+
+    def _require_peer_to_peer(self, room: str) -> None:
+        if room in self.sessions.rooms and self.sessions.rooms[room].call != "p2p":
+            rule = 'anonymous clients can only enter peer-to-peer calls: open this room with call: "p2p"'
+            raise ProtocolError("forbidden", rule, need="token")
 
     def _check_wide_names(self, claims: Claims, room: str, params: Join | None) -> None:
         if name_violation(claims.identity) or name_violation(room):
@@ -471,6 +485,8 @@ class SessionHandler:
         message.reply_precedes_events = True
         room = participant.session.room
         assert room is not None, "the session has just joined"
+        if (limits := message.caller.anonymous) is not None:
+            self.auth.anonymous.add_seat(room, participant.identity, limits.budget)
         for option, apply in self.join_options.items():
             if getattr(params, option):
                 apply(room, participant)
@@ -618,6 +634,8 @@ class SessionHandler:
             raise
         if self.forwarding is not None:
             self.forwarding.check_former_home(room, former_connection)
+        if (limits := message.caller.anonymous) is not None:  # the session may come from another node
+            self.auth.anonymous.add_seat(self.sessions.rooms[room], claims.identity, limits.budget)
         message.caller.session = session
         message.caller.connection.authenticated = True
         message.reply_precedes_events = True
