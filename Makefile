@@ -192,7 +192,7 @@ rolling-restart: $(VENV)/.release # restart three nodes under the full load of `
 # benches/targets.py has the program of each benchmark.
 MEASURE = @$(BIN)/python -m benches.program $@ $(if $(EARLIER),--earlier $(EARLIER)) $(ARGS)
 
-bench: $(VENV)/.release ## measure the costs and rates of a node beside Centrifugo, in about six minutes once built
+bench: $(VENV)/.release ## measure the costs and rates of a node beside other servers, in about eight minutes once built
 	$(MEASURE)
 
 bench-list: ## list the other benchmarks; `make bench-NAME` runs one

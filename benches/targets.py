@@ -39,14 +39,14 @@ class Benchmark(NamedTuple):
 _WITH_CALLERS: Final = "--quick --callers target/debug/palaver-callers"
 BENCHMARKS: Final = {
     "bench": Benchmark(
-        "measure the costs and rates of a node beside Centrifugo; writes tables and a chart to target/bench",
+        "measure the costs and rates of a node beside other servers; writes tables and a chart to target/bench",
         "-m benches.servers.headline",
-        6,
+        8,
         quick=f"{_WITH_CALLERS} --alone --baselines --folder target/soak/bench",
     ),
     "bench-machines": Benchmark(
-        "as bench, and compare workers and a cluster with separate nodes (needs go, redis-server; EARLIER=…/bin/python "
-        "adds an earlier release)",
+        "as bench without the doors, and compare workers and a cluster with separate nodes (needs go, redis-server; "
+        "EARLIER=…/bin/python adds an earlier release)",
         "-m benches.servers.headline --scaling",
         8,
         "--write",
@@ -58,6 +58,12 @@ BENCHMARKS: Final = {
         2,
         "--write",
         quick=None,
+    ),
+    "bench-doors": Benchmark(
+        "compare the doors for PeerJS and y-webrtc with each library's own server (needs go, node, npm)",
+        "-m benches.servers.compare_doors",
+        5,
+        "--write",
     ),
     "bench-web": Benchmark(
         "compare Palaver in uvicorn with python-socketio (needs redis-server)",

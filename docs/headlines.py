@@ -99,6 +99,14 @@ QUANTITIES: Final = (
     Quantity("time to connect and get all tracks", "servers", "time to connect|time until all tracks", "LiveKit"),
     Quantity("bytes of a call's signaling", "servers", "signaling that each receives", "LiveKit"),
     Quantity("CPU per method inside a web server", "web", "call", "python-socketio"),
+    Quantity("CPU per pair of PeerJS", "doors", "per pair, PeerJS", "peerjs-server"),
+    Quantity("CPU per pair of y-webrtc", "doors", "per pair, y-webrtc", "y-webrtc's server"),
+    Quantity("CPU per pair by Palaver's own protocol", "doors", "own protocol", "peerjs-server"),
+    *(
+        Quantity(f"{cost} of a staying client of {library}", "doors", f"{cost} per .*staying client, {library}", rival)
+        for library, rival in (("PeerJS", "peerjs-server"), ("y-webrtc", "y-webrtc's server"))
+        for cost in ("CPU", "memory")
+    ),
     *BROADCASTS,
     Quantity("CPU per change of a shared map", "shared-map", "CPU per change", "chitchat"),
     Quantity("bytes per change of a shared map", "shared-map", "bytes per change", "chitchat"),

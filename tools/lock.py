@@ -30,8 +30,9 @@ PYTHON_LOCKS: Final = {
 
 
 def npm_projects() -> list[Path]:
-    """Return the folders whose package.json lists packages that the tests install."""
-    return [ROOT / "clients/js", *sorted(each.parent for each in ROOT.glob("tests/harness/*/package.json"))]
+    """Return the folders whose package.json lists packages that the tests and benchmarks install."""
+    manifests = (*ROOT.glob("tests/harness/*/package.json"), *ROOT.glob("benches/peers/servers/*/package.json"))
+    return [ROOT / "clients/js", *sorted(manifest.parent for manifest in manifests)]
 
 
 def lock_python(scratch: Path) -> None:

@@ -6,6 +6,7 @@ import os
 import socket
 import subprocess
 from collections.abc import Collection
+from contextlib import nullcontext
 from pathlib import Path
 
 from benches.common.page import ROOT
@@ -18,22 +19,27 @@ SERVER_CORE = min(os.sched_getaffinity(0))
 
 
 class Server:
-    """Server process that runs on the given cores only. Use as a context manager."""
+    """Server process that runs on the given cores only. Use as a context manager.
+
+    A server that keeps printing needs a `log` file for its output, because nobody empties the pipe of `first_line`.
+    """
 
     def __init__(
         self,
         command: tuple[str | Path, ...],
         environment: dict[str, str] | None = None,
         cores: Collection[int] = (SERVER_CORE,),
+        log: Path | None = None,
     ) -> None:
-        self._process = subprocess.Popen(
-            list(map(str, command)),
-            stdout=subprocess.PIPE,
-            stderr=subprocess.DEVNULL,
-            text=True,
-            env={**os.environ, **(environment or {})},
-            preexec_fn=lambda: os.sched_setaffinity(0, cores),
-        )
+        with log.open("wb") if log else nullcontext(subprocess.PIPE) as output:
+            self._process = subprocess.Popen(
+                list(map(str, command)),
+                stdout=output,
+                stderr=subprocess.DEVNULL,
+                text=True,
+                env={**os.environ, **(environment or {})},
+                preexec_fn=lambda: os.sched_setaffinity(0, cores),
+            )
         self.pid = self._process.pid
 
     def first_line(self) -> str:

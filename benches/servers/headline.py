@@ -9,6 +9,8 @@
     make bench ARGS=--all                                  # also those of fan-outs, workers, large rooms and small broadcasts
     make bench-machines EARLIER=../old/.venv/bin/python    # adds the deployments of another checkout
 
+The run ends with the short form of `make bench-doors`, unless it has `--alone` or `--scaling`.
+
 The clients need Go. Without Go, the program measures the costs beside plain baselines. Rates on several cores need a machine with
 eight, and Centrifugo's cluster needs `redis-server`. The program names what it leaves out, and exits with 1 if a server refuses a
 request, if a message, event or track does not arrive, or if Palaver has not steered its sockets or not taken its fast path.
@@ -40,7 +42,7 @@ from benches.common.page import (
 from benches.common.pairs import LOAD_CORE
 from benches.media.compare_media import CALLERS
 from benches.program import Skipped, WorkMissing, reason_of
-from benches.servers import baselines
+from benches.servers import baselines, compare_doors
 from benches.servers.compare_machines import QUICK, ROOM_PARTS, Effort, MachineRun
 from benches.servers.deployments import Machine, physical_cores
 from benches.servers.load_curve import BOUNDS_MS, draw_curves
@@ -50,6 +52,8 @@ from palaver.bench.load_test import raise_file_limit
 REPORT: Final = ROOT / "target" / "bench"
 """Directory of the tables and the charts. Git ignores it."""
 CHART: Final = "load.svg"
+DOORS: Final = "doors"
+"""Name for `--only` of the comparison with peerjs-server and y-webrtc's server."""
 PARTS: Final = {**{part: part for part in (*ROOM_PARTS, "calls")}, "burst": "node"}
 """Parts by their names for `--only`. The highest loads of the part `node` are bursts."""
 RULE: Final = (
@@ -84,6 +88,27 @@ def measure_baselines(callers: Path, amount: baselines.WorkAmount, folder: Path)
     print(f"\n{text}")
     baselines.draw_chart(figures, describe_origin("bench").replace("`", ""), folder / "report.png")
     return f"\n## Costs beside plain baselines\n\n{text}\n\n![ratios](report.png)\n"
+
+
+def measure_doors(chosen: argparse.Namespace) -> tuple[int, str]:
+    """Print the costs at the doors for PeerJS and y-webrtc. Return the exit status and their part of the report."""
+    os.sched_setaffinity(0, {LOAD_CORE})
+    effort = compare_doors.QUICK if chosen.quick else compare_doors.SHORT
+    doors = compare_doors.DoorComparison(effort._replace(rounds=chosen.rounds or effort.rounds), settings=chosen.set)
+    try:
+        doors.measure()
+    except KeyboardInterrupt:
+        doors.skipped["the rest of the doors"] = INTERRUPTED
+    section = doors.section("bench")
+    print()
+    status = report(section, chosen, is_complete=False)
+    table = terminal_table(section.rows) if section.rows else ""
+    text = "\n\n".join(filter(None, ["\n## Doors for PeerJS and y-webrtc", section.origin, table, section.notes]))
+    if INTERRUPTED in doors.skipped.values():
+        status = 128 + signal.SIGINT
+    elif doors.failures or (chosen.only and not section.rows):
+        status = 1
+    return status, f"{text}\n"
 
 
 def measure_staying(run: MachineRun) -> None:
@@ -161,12 +186,12 @@ def publish(run: MachineRun, chosen: argparse.Namespace, notes: list[str], *, is
 
 def parse_arguments() -> argparse.Namespace:
     parser = options(__doc__)
-    parser.add_argument("--alone", action="store_true", help="measure without Centrifugo")
+    parser.add_argument("--alone", action="store_true", help="measure without Centrifugo, and leave out the doors")
     parser.add_argument("--scaling", action="store_true", help="also measure separate nodes, as bench-machines does")
     parser.add_argument("--baselines", action="store_true", help="also measure costs beside plain baselines")
     parser.add_argument("--all", action="store_true", help="as --baselines, with fan-outs, workers and large rooms")
     parser.add_argument(
-        "--only", nargs="+", choices=PARTS, help="measure these parts; `calls` runs only if it is named"
+        "--only", nargs="+", choices=[*PARTS, DOORS], help="measure these parts; `calls` runs only if it is named"
     )
     parser.add_argument("--rounds", type=int, metavar="N", help=f"number of rounds (default: {Effort().rounds})")
     parser.add_argument("--earlier", type=Path, metavar="PYTHON", help="Python of another checkout, which takes turns")
@@ -177,6 +202,7 @@ def parse_arguments() -> argparse.Namespace:
     if chosen.rounds is not None and chosen.rounds < 1:
         parser.error("--rounds must be at least 1")
     chosen.scaling |= chosen.write  # all tables of the manual are from one run
+    chosen.has_doors = DOORS in chosen.only if chosen.only else not (chosen.alone or chosen.scaling)
     return chosen
 
 
@@ -196,15 +222,19 @@ def main() -> int:
         earlier=chosen.earlier,
         omitted=omitted,
     )
-    parts = [*dict.fromkeys(PARTS[name] for name in chosen.only or ROOM_PARTS)]
+    parts = [*dict.fromkeys(PARTS[name] for name in chosen.only or ROOM_PARTS if name != DOORS)]
     began, busy = time.monotonic(), busy_seconds()
     os.sched_setaffinity(0, machine.client_cpus)
     failures = measure_parts(run, parts)
     warnings = [describe_disturbance(began, busy), QUICK_RUN * chosen.quick, DEBUG_BUILD * has_debug_build()]
     is_complete = not (chosen.only or chosen.set or chosen.alone or failures or run.skipped)
     status, text = publish(run, chosen, [*failures, str(run.skipped), *warnings], is_complete=is_complete)
-    (folder / "report.md").write_text(text, "utf-8")
     was_interrupted = INTERRUPTED in run.skipped.values()
+    if chosen.has_doors and not was_interrupted:
+        door_status, door_text = measure_doors(chosen)
+        status, text = door_status or status, text + door_text
+        was_interrupted = door_status == 128 + signal.SIGINT
+    (folder / "report.md").write_text(text, "utf-8")
     lacks_clients = not chosen.only and "node" in run.skipped
     if (chosen.baselines or chosen.all or lacks_clients) and not was_interrupted:
         amount = (baselines.QUICK if chosen.quick else baselines.WorkAmount())._replace(has_all_figures=chosen.all)

@@ -110,7 +110,7 @@ class Side:
         clients = ServerProcess(self._clients.pid)
         known = {*self._server.pids, self._clients.pid, os.getpid()}
         memory, foreign_ticks, main_threads = (
-            self._server.memory() or 0,
+            self.memory(),
             other_processes_ticks(known),
             self.main_thread_seconds(),
         )
@@ -131,12 +131,16 @@ class Side:
             main_thread_cpu=[*map(sub, self.main_thread_seconds(), main_threads)],
             client_load=client_load,
             foreign_load=foreign_load,
-            memory=(self._server.memory() or 0) - memory,
+            memory=self.memory() - memory,
         )
 
     def cpu_seconds(self) -> float:
         """Return the CPU time so far of all threads of the server. Raise WorkMissing if the server has ended."""
         return _cpu_seconds(self._server)
+
+    def memory(self) -> int:
+        """Return the resident memory of the server's processes in bytes, or 0 if one has ended."""
+        return self._server.memory() or 0
 
     def main_thread_seconds(self) -> list[float]:
         """Return the CPU time so far of the first thread of each of the server's processes."""
@@ -154,7 +158,7 @@ def _cpu_seconds(process: ServerProcess) -> float:
 
 
 def build_clients(name: str) -> Path:
-    """Return the program `rooms` or `calls`. Raise OSError if it cannot be built."""
+    """Return the program `rooms`, `calls` or `doors`. Raise OSError if it cannot be built."""
     install("go", "build", "-buildvcs=false", "-o", PROGRAMS / name, f"./{name}", folder=SOURCES / "clients")
     return PROGRAMS / name
 

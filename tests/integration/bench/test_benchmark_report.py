@@ -22,6 +22,7 @@ from benches.servers.machine_figures import CENTRIFUGO_1, NODE, Results, find_do
 from benches.servers.rival_servers import SOURCES, Side, build_clients
 from harness.networks.host_network import needs_hosts
 from harness.programs.go import GO, QUICK_BUILD
+from harness.programs.npm import needs_npm
 from harness.programs.readme import WITHOUT_BUILDS, commands, terminal
 from harness.suite.suites import for_soak
 from palaver.bench import call_script
@@ -124,6 +125,27 @@ def test_gossip_broadcast_benchmark_prints_a_row_for_every_measurement() -> None
 def test_web_benchmark_prints_a_ratio_for_a_call_and_for_a_push() -> None:
     output = run_benchmark("benches.servers.web_servers", "--quick")
     assert len(re.findall(r"one worker \| \d+ µs \| python-socketio: \d+ µs \| \d", output)) == 2, output
+
+
+@pytest.mark.soak
+@needs_npm
+@pytest.mark.skipif(GO is None, reason="needs Go")
+@pytest.mark.default_timeouts
+def test_benchmark_report_compares_each_door_with_the_server_of_its_library(tmp_path: Path) -> None:
+    output = run_benchmark("benches.servers.headline", "--quick", "--only", "doors", "--folder", tmp_path)
+    text = (tmp_path / "report.md").read_text("utf-8")
+    pairs = re.findall(r"^\| CPU per pair, ([^|]+) \| [\d,]+ µs \| ([^:]+): [\d,]+ µs \| \d", text, re.MULTILINE)
+    assert pairs == [
+        ("PeerJS, one process", "peerjs-server"),
+        ("PeerJS, two workers", "peerjs-server"),
+        ("PeerJS with fetched ids, one process", "peerjs-server"),
+        ("PeerJS with fetched ids, two workers", "peerjs-server"),
+        ("y-webrtc, one process", "y-webrtc's server"),
+        ("y-webrtc, two workers", "y-webrtc's server"),
+        ("Palaver's own protocol, one process", "peerjs-server"),
+    ], output
+    staying = re.findall(r"^\| (CPU|memory) per [^|]*staying client, (\S+) \|[^|]+\| [^:|]+: ", text, re.MULTILINE)
+    assert staying == [(cost, library) for library in ("PeerJS", "y-webrtc") for cost in ("CPU", "memory")], output
 
 
 @pytest.mark.soak

@@ -19,10 +19,7 @@ package main
 
 import (
 	"bytes"
-	"crypto/hmac"
-	"crypto/sha256"
 	"crypto/tls"
-	"encoding/base64"
 	"encoding/json"
 	"flag"
 	"fmt"
@@ -268,16 +265,7 @@ func (r *room) token(name string) string {
 	if r.signals != nil {
 		channels = append(channels, "inbox:"+name)
 	}
-	encode := base64.RawURLEncoding.EncodeToString
-	claims, err := json.Marshal(map[string]any{
-		"iss": key, "sub": name, "exp": time.Now().Add(time.Hour).Unix(),
-		"channels": channels, "video": map[string]any{"room": r.name, "roomJoin": true},
-	})
-	commands.Check(err)
-	signed := encode([]byte(`{"alg":"HS256","typ":"JWT"}`)) + "." + encode(claims)
-	mac := hmac.New(sha256.New, []byte(secret))
-	mac.Write([]byte(signed))
-	return signed + "." + encode(mac.Sum(nil))
+	return commands.Token(key, secret, name, r.name, channels)
 }
 
 func (r *room) addPerson() {
