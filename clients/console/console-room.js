@@ -5,7 +5,7 @@ import { explain, pathOf, ApiError } from "./console-api.js";
 import { confirmAction, showNotice } from "./console-dialog.js";
 import { $, build, caption, formatCount, formatTime, reconcile } from "./console-dom.js";
 import { showMeetings } from "./console-meetings.js";
-import { countPeople } from "./console-rooms.js";
+import { countPeople, describeLinks } from "./console-rooms.js";
 import { displayName, SOURCE_LABELS } from "./console-sentences.js";
 import { Timeline } from "./console-timeline.js";
 import { isolated } from "./isolated.js";
@@ -151,10 +151,11 @@ export class RoomPage {
 
   /** @param {Person & {isPast: boolean}} person */
   #row(person) {
-    const { identity, role, hidden, state, producers, isPast, worker } = person;
+    const { identity, role, hidden, state, producers, isPast, worker, dataLinks } = person;
     const name = isolated(displayName(person));
     const tracks = producers.map(({ source, paused, label }) =>
       build("span", { class: "tag", "data-off": paused, title: label }, SOURCE_LABELS[source], paused && " (off)"));
+    if (dataLinks && !isPast) tracks.push(build("span", { class: "tag" }, "data channels"));
     return build(
       "tr",
       {},
@@ -320,18 +321,19 @@ function summaryOf(room) {
     successor && `replica at ${successor.name || successor.id}`,
     node && media && `media at ${media}`,
     pipes > 0 && formatCount(pipes, "pipe"),
+    describeLinks(room),
     ...Object.entries(attributes ?? {}).map((attribute) => attribute.map(isolated).join(": ")),
   ];
   return parts.filter(Boolean).join(" · ");
 }
 
 /** Return the table cell content for a participant's connection: quality, address, node and media state. @param {Person} person */
-function connectionCell({ quality, address, node, mediaNode, lines = [], links = 0 }) {
+function connectionCell({ quality, address, node, mediaNode, lines = [], links, dataLinks }) {
   const grade = quality === undefined ? "" : GRADES[Math.round(quality)];
   const media = lines.map((/** @type {any} */ { direction, state }) =>
     `${DIRECTIONS[direction] ?? "media"}: ${state === "new" ? "not connected" : state}`);
   if (node && mediaNode) media.unshift(`media at ${mediaNode}`);
-  if (links) media.push(formatCount(links, "direct connection"));
+  if (links) media.push(describeLinks({ links, dataLinks }));
   return [
     grade && build("span", { class: "grade", "data-grade": grade }, grade),
     caption([address, node && `at ${node.name || node.id}`], " "),

@@ -4,7 +4,8 @@
 import { $, build, formatCount, reconcile } from "./console-dom.js";
 import { isolated } from "./isolated.js";
 
-/** @typedef {{id: string, participants: number, recorders?: number, producers: number, locked: boolean, epoch: number, node?: {name: string}}} Room */
+/** @typedef {{id: string, participants: number, recorders?: number, producers: number, locked: boolean, epoch: number, node?: {name: string},
+ *   links?: number, dataLinks?: number}} Room */
 
 const MAX_ROOMS = 200;
 
@@ -13,6 +14,10 @@ const linkTo = (name) => `#room=${encodeURIComponent(name)}`;
 
 /** Return the number of participants without the recorders. @param {Room} room */
 export const countPeople = ({ participants, recorders = 0 }) => participants - recorders;
+
+/** Describe the peer-to-peer connections of a room or participant. @param {{links?: number, dataLinks?: number}} view */
+export const describeLinks = ({ links, dataLinks }) =>
+  (links ? formatCount(links, "direct connection") + (dataLinks ? ` (${dataLinks.toLocaleString("en")} with data)` : "") : "");
 
 export class RoomList {
   /** @type {Room[]} */ #rooms = [];
@@ -53,7 +58,8 @@ export class RoomList {
 
 /** @param {Room & {isSelected: boolean}} room */
 function row(room) {
-  const { id, producers, locked, epoch, node, isSelected } = room;
+  const { id, producers, dataLinks, locked, epoch, node, isSelected } = room;
+  const traffic = [(producers || !dataLinks) && formatCount(producers, "track"), dataLinks && formatCount(dataLinks, "data connection")];
   return build(
     "li",
     {},
@@ -64,7 +70,7 @@ function row(room) {
       locked && build("span", { class: "tag" }, "locked"),
       !epoch && build("span", { class: "tag" }, "prepared"),
       build("span", { class: "count" }, formatCount(countPeople(room), "person", "people")),
-      build("small", { class: "soft clip" }, [formatCount(producers, "track"), node?.name].filter(Boolean).join(" · ")),
+      build("small", { class: "soft clip" }, [...traffic, node?.name].filter(Boolean).join(" · ")),
     ),
   );
 }

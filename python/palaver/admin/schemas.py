@@ -285,6 +285,8 @@ class RoomView(Result):
     media_nodes: Annotated[list[MediaNodeView], Meta(description="Media nodes, most participants first.")] = []
     recorders: Annotated[int, Meta(description="Number of recorders, which are among `participants`.")] = 0
     dependents: Annotated[int, Meta(description="Number of agents and recorders, which are among `participants`.")] = 0
+    links: Annotated[int, Meta(description="Number of direct connections between participants.")] = 0
+    data_links: Annotated[int, Meta(description="Number of `links` that carry data channels.")] = 0
 
 
 class RoomPage(ListPage):
@@ -335,6 +337,7 @@ class ParticipantView(Result):
         False
     )
     version: Annotated[int, Meta(description="Number of the room's changes. Only in answers for LiveKit's API.")] = 0
+    data_links: Annotated[int, Meta(description="Number of `links` that carry data channels.")] = 0
 
 
 class MessageResult(SendMessageResult):

@@ -131,6 +131,8 @@ def room_view(room: Room, nodes: ClusterAdminClient | None = None, prepared: Pre
         recording_problem="" if (recording := room.find_part(RecordingState)) is None else recording.problem,
         agents=[job_view(room, job) for job in jobs_of(room).values()],
         publishers=room.media.count_publishers(),
+        links=len(room.negotiation.connections),
+        data_links=room.negotiation.connections.data_count,
     )
     if room.plan is not None:
         view.wait_s, view.empty_s = room.plan.wait_seconds, room.plan.closing_delay
@@ -192,6 +194,7 @@ def participant_view(participant: Participant, nodes: ClusterAdminClient | None 
         ],
         media_node=room.media.node_name(participant),
         links=len(participant.peer_connections),
+        data_links=sum(room.negotiation.connections[key].has_data for key in participant.peer_connections),
         grants=participant.effective_grants,
         worker=None if report is None else AgentWorkerView(report.jobs, report.free),
         vacant=job is not None and bool(job.chosen_identity) and job.counted == job.number,

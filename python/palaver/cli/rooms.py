@@ -35,7 +35,7 @@ def rooms(
 
     Each room has an owner node, and a successor with a replica that continues the room if the owner fails. Any node can answer.
     "away" is the number of participants who are disconnected and may still resume their session. "media" lists the media nodes
-    with their numbers of participants.
+    with their numbers of participants. "direct" counts peer-to-peer connections, and those of them with data channels.
 
     \b
     Examples:
@@ -116,15 +116,15 @@ CALL_COLUMNS: Final = TableLayout(
 )
 BARS: Final = "▁▂▃▄▅▆▇█"
 ROOM_COLUMNS: Final = TableLayout(
-    ("room", "node", "successor", "people", "term", "since", "media"),
+    ("room", "node", "successor", "people", "term", "since", "media", "direct"),
     right=frozenset({"term"}),
-    optional=("since", "term", "media", "successor"),
+    optional=("since", "term", "direct", "media", "successor"),
     truncated=frozenset({"room"}),
 )
 PARTICIPANT_COLUMNS: Final = TableLayout(
-    ("identity", "role", "socket at", "name", "peer", "media at"),
+    ("identity", "role", "socket at", "name", "peer", "media at", "direct"),
     right=frozenset(),
-    optional=("peer", "name", "media at"),
+    optional=("peer", "name", "direct", "media at"),
     truncated=frozenset({"identity", "name"}),
 )
 DAY_SECONDS: Final = 86_400
@@ -139,6 +139,7 @@ def room_row(room: Mapping[str, Any]) -> tuple[str, ...]:
         str(room.get("term") or "-"),
         _format_time(room.get("since")),
         _media_nodes(room) or "-",
+        _direct_connections(room),
     )
 
 
@@ -150,6 +151,7 @@ def participant_row(participant: Mapping[str, Any]) -> tuple[str, ...]:
         participant.get("name") or "-",
         participant["peer"],
         participant.get("mediaNode") or "-",
+        _direct_connections(participant),
     )
 
 
@@ -213,6 +215,12 @@ def _media_nodes(room: Mapping[str, Any]) -> str:
     """Return the room's media nodes with their numbers of participants. An owner of release 0.2 only reports one name."""
     nodes = [f"{_node_name(node)} ({node['participants']})" for node in room.get("mediaNodes", ())]
     return ", ".join(nodes) or room.get("mediaNode", "")
+
+
+def _direct_connections(view: Mapping[str, Any]) -> str:
+    """Return the number of peer-to-peer connections of a room or participant, and how many carry data channels."""
+    with_data = view.get("dataLinks", 0)
+    return f"{view.get('links') or '-'}" + (f" ({with_data} with data)" if with_data else "")
 
 
 def _node_name(node: Mapping[str, Any] | None) -> str:

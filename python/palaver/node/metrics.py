@@ -180,6 +180,14 @@ def signaling_metrics(plane: SignalingPlane) -> list[Metric]:
             sum(len(room.participants) for room in sessions.rooms.values()),
             "Number of participants in all rooms.",
         ),
+        "peer_connections": (
+            sum(len(room.negotiation.connections) for room in sessions.rooms.values()),
+            "Number of peer-to-peer connections between participants, including those that are being negotiated.",
+        ),
+        "data_connections": (
+            sum(room.negotiation.connections.data_count for room in sessions.rooms.values()),
+            "Number of peer-to-peer connections that carry data channels, according to their clients.",
+        ),
         "shedding": (
             plane.admission.shedding,
             "Load shedding. 0: none; 1: statistics and traces; 2: quality reports, too.",

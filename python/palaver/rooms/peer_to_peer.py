@@ -103,6 +103,8 @@ class PeerConnection(OfferAnswer):
     asked_to_repeat: int | None = None
     """Generation of an offer that the node has asked for again. The offerer ignores the request if it has the answer,
     which a lost owner may have delivered without replicating it. Such an offer must not win every later glare."""
+    has_data: bool = False
+    """Whether a peer has reported that the connection carries data channels. The fast path does not look into an SDP."""
 
     @property
     def offerer(self) -> str | None:
@@ -241,10 +243,12 @@ class PeerConnections(dict[Key, PeerConnection]):
     `rust/bindings/src/signaling/peer_routes.rs` does the work of `find` and `open` on the fast path.
     """
 
-    __slots__ = ("changed",)
+    __slots__ = ("changed", "data_count")
 
     def __init__(self) -> None:
         self.changed: list[PeerConnection] | None = None
+        self.data_count = 0
+        """Number of connections that carry data channels."""
 
     def track_changes(self, changed: list[PeerConnection] | None) -> None:
         """Append each connection that changes from now on to the list `changed`, for replication. None stops the tracking."""
@@ -268,12 +272,17 @@ class PeerConnections(dict[Key, PeerConnection]):
         one.peer_connections_opened += 1
         return connection
 
+    def set_has_data(self, connection: PeerConnection, has_data: bool) -> None:
+        self.data_count += has_data - connection.has_data
+        connection.has_data = has_data
+
     def close_all_of(self, participant: Participant, participants: Mapping[str, Participant]) -> None:
         """Close all peer-to-peer connections of a leaving participant. `participants` are those of the room, by peer id."""
         peer = participant.peer
         for key in participant.peer_connections:
             connection = self.pop(key)
             connection.close()
+            self.data_count -= connection.has_data
             other = participants[connection.other_than(peer)]
             del other.peer_connections[key]
             other.peer_connections_opened -= connection.opener == other.peer

@@ -30,8 +30,8 @@ def shown(rooms: list[dict[str, Any]], width: int = 80, lines: int | None = None
 
 def test_cli_room_table_prints_one_line_per_room() -> None:
     heading, line = shown([room("demo")])
-    assert heading.split() == ["room", "node", "successor", "people", "term", "since", "media"]
-    assert line.split() == ["demo", "node-1", "node-2", "3", "(1", "away)", "2", "1970-01-01", "-"]
+    assert heading.split() == ["room", "node", "successor", "people", "term", "since", "media", "direct"]
+    assert line.split() == ["demo", "node-1", "node-2", "3", "(1", "away)", "2", "1970-01-01", "-", "-"]
 
 
 @pytest.mark.parametrize("name", ["0b9d6f5e-6c1b-4b5e-8a53-0f4a52a5a8f1", "x" * 128, "部屋" * 64])
@@ -62,23 +62,29 @@ def test_room_table_columns_stay_aligned_with_double_width_characters() -> None:
 
 def test_room_table_of_a_standalone_node_shows_dashes_in_the_cluster_columns() -> None:
     alone = {"id": "demo", "participants": 1, "locked": True}
-    assert room_row(alone) == ("demo", "-", "-", "1", "-", "-", "-")
+    assert room_row(alone) == ("demo", "-", "-", "1", "-", "-", "-", "-")
     assert headline(alone) == "demo: 1 in it; locked"
 
 
 def test_room_table_shows_media_nodes_with_participant_and_inter_node_pipe_counts() -> None:
     nodes = [{**NODE, "participants": 2, "pipes": 1}, {**NODE, "name": "node-2", "participants": 1, "pipes": 2}]
     assert headline(room("demo", mediaNodes=nodes)).endswith("; media at node-1 (2), node-2 (1), 3 pipes")
-    assert room_row(room("demo", mediaNodes=nodes))[-1] == "node-1 (2), node-2 (1)"
-    assert room_row(room("demo", mediaNode="older"))[-1] == "older"
+    assert room_row(room("demo", mediaNodes=nodes))[-2] == "node-1 (2), node-2 (1)"
+    assert room_row(room("demo", mediaNode="older"))[-2] == "older"
 
 
 def test_participant_table_shows_each_participants_signaling_node_and_media_node() -> None:
     one = {"identity": "alice", "role": "owner", "state": "joined", "node": NODE, "peer": "p_1", "mediaNode": "node-3"}
     away = {"identity": "bob", "role": "observer", "hidden": True, "state": "suspended", "peer": "p_2"}
     lines = PARTICIPANT_COLUMNS.plain([participant_row(one), participant_row(away)]).split("\n")
-    assert lines[1].split() == ["alice", "owner", "node-1", "-", "p_1", "node-3"]
-    assert lines[2].split() == ["bob", "observer,", "hidden", "none", "now", "-", "p_2", "-"]
+    assert lines[1].split() == ["alice", "owner", "node-1", "-", "p_1", "node-3", "-"]
+    assert lines[2].split() == ["bob", "observer,", "hidden", "none", "now", "-", "p_2", "-", "-"]
+
+
+def test_tables_count_direct_connections_and_those_with_data() -> None:
+    player = {"identity": "alice", "role": "participant", "state": "joined", "peer": "p_1", "links": 2, "dataLinks": 2}
+    assert participant_row(player)[-1] == "2 (2 with data)"
+    assert [room_row(room("demo", links=3, **more))[-1] for more in ({}, {"dataLinks": 1})] == ["3", "3 (1 with data)"]
 
 
 def test_narrow_terminal_loses_the_chart_of_a_long_call_but_neither_its_rating_nor_its_loss() -> None:

@@ -52,6 +52,10 @@ class NetworkQualityParams(Params):
     ] = None
     relay: Literal["udp", "tcp", "tls"] | None = None
     browser: Label | None = None
+    transport: Annotated[Name | None, Meta(description="Connection with `peer` that `hasData` describes.")] = None
+    has_data: Annotated[
+        bool | None, Meta(description="Whether the connection has an accepted `m=application` section, for operators.")
+    ] = None
 
 
 class NetworkQualityResult(Result):

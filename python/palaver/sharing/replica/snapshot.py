@@ -219,6 +219,7 @@ class PeerConnectionRecord(Record, frozen=True):
     filtered: FilteredSdp | None = None
     reopening: ReopeningPhase = ""
     last_made: int | None = None
+    has_data: bool = False
 
 
 class EventRecord(Record, frozen=True):
@@ -652,6 +653,7 @@ class RoomRestorer:
         connection.filtered = record.filtered
         connection.reopening = record.reopening
         connection.last_made = record.last_made
+        self.room.negotiation.connections.set_has_data(connection, record.has_data)
         connection.is_guarded |= connection.filtered is not None or connection.last_made is not None
 
     def _shift_times(self, times: list[float]) -> list[float]:

@@ -100,13 +100,15 @@ class MediaControlHandler:
     def network_quality(self, message: Message, params: NetworkQualityParams) -> NetworkQualityResult:
         """Record the caller's connection quality, or (with `peer`) return that of another participant.
 
-        `connection` is the outcome of the caller's peer-to-peer connection with that participant.
+        `connection` and `has_data` describe the caller's peer-to-peer connection with that participant.
         """
         room, participant = message.room_and_participant
         if params.peer is not None and params.peer != participant.peer:
             other = room.participants.get(params.peer)
             if other is None or other.hidden:
                 raise ProtocolError("not_found", "there is no such peer in this room", path="$.peer")
+            if params.has_data is not None:
+                _record_data_section(room, participant, other, params)
             if params.connection is not None:
                 address, started_at = client_address(message.session), message.now - PEER_REPORT_SECONDS
                 own, others = token_identity(participant.identity), token_identity(other.identity)
@@ -115,8 +117,10 @@ class MediaControlHandler:
                     params.connection, attempt, (participant.peer, other.peer), message.now
                 )
             return NetworkQualityResult(other.quality.score, other.quality.trend)
-        if params.connection is not None:
-            raise ProtocolError("invalid_params", "connection needs the id of another participant", path="$.peer")
+        if params.connection is not None or params.has_data is not None:
+            raise ProtocolError(
+                "invalid_params", "connection and hasData need the id of another participant", path="$.peer"
+            )
         if any(value is not None for value in (params.loss_up, params.loss_down, params.rtt_ms, params.jitter_ms)):
             history = participant.ensure_history()
             history.report = params
@@ -248,6 +252,19 @@ class MediaControlHandler:
             ("ice_restart", "turn_tls", "rejoin") if has_turn else ("ice_restart", "rejoin")
         )
         return escalation[min(len(failures), len(escalation)) - 1]
+
+
+def _record_data_section(room: Room, one: Participant, other: Participant, report: NetworkQualityParams) -> None:
+    """Record whether a peer-to-peer connection carries data channels. Raise ProtocolError if the report names no connection."""
+    if report.transport is None:
+        raise ProtocolError("invalid_params", "hasData needs the id of the transport", path="$.transport")
+    connections = room.negotiation.connections
+    if (connection := connections.find(report.transport, one.peer, other.peer)) is None:
+        raise ProtocolError("not_found", "there is no such connection to that peer", path="$.transport")
+    if connection.has_data != report.has_data:
+        connections.set_has_data(connection, bool(report.has_data))
+        connection.mark_changed()
+        room.log.stir()
 
 
 def _is_listed_speaker(participant: Participant) -> bool:
