@@ -944,6 +944,10 @@ export interface NetworkQualityParams {
   connection?: "connected" | "failed" | null | undefined;
   relay?: "tcp" | "tls" | "udp" | null | undefined;
   browser?: string | null | undefined;
+  /** Connection with `peer` that `hasData` describes. */
+  transport?: string | null | undefined;
+  /** Whether the connection has an accepted `m=application` section, for operators. */
+  hasData?: boolean | null | undefined;
 }
 
 export interface NetworkQualityResult {
@@ -1051,6 +1055,8 @@ export interface ParticipantView {
   vacant?: boolean | undefined;
   /** Number of the room's changes. Only in answers for LiveKit's API. */
   version?: number | undefined;
+  /** Number of `links` that carry data channels. */
+  dataLinks?: number | undefined;
 }
 
 /** @deprecated Use `ProducerPauseFlags`. */
@@ -1544,6 +1550,10 @@ export interface RoomView {
   recorders?: number | undefined;
   /** Number of agents and recorders, which are among `participants`. */
   dependents?: number | undefined;
+  /** Number of direct connections between participants. */
+  links?: number | undefined;
+  /** Number of `links` that carry data channels. */
+  dataLinks?: number | undefined;
 }
 
 export interface SdpAnswer {

@@ -628,6 +628,10 @@ class RoomView(TypedDict):
     """Number of recorders, which are among `participants`."""
     dependents: NotRequired[int]
     """Number of agents and recorders, which are among `participants`."""
+    links: NotRequired[int]
+    """Number of direct connections between participants."""
+    dataLinks: NotRequired[int]
+    """Number of `links` that carry data channels."""
 
 
 class MediaTransportView(TypedDict):
@@ -684,6 +688,8 @@ class ParticipantView(TypedDict):
     """Whether this agent with a chosen identity awaits its replacement."""
     version: NotRequired[int]
     """Number of the room's changes. Only in answers for LiveKit's API."""
+    dataLinks: NotRequired[int]
+    """Number of `links` that carry data channels."""
 
 
 class BanView(TypedDict):

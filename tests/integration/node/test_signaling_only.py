@@ -22,8 +22,8 @@ ENGINE = "palaver.media._engine"
 TURN = ("turn.enabled=true", "turn.port=0")
 MEMBER = ("cluster.enabled=true", "cluster.port=0")
 PAGES = (
-    *("/metrics?workers=all", "/healthz", "/readyz", "/console", "/v1/openapi.json", "/v1/node", "/v1/nodes"),
-    *("/v1/rooms", "/v1/rooms/call/participants", "/v1/rooms/call/log?quality=true", "/v1/sessions", "/v1/mixes"),
+    *("/metrics?workers=all", "/livez", "/readyz", "/console", "/v1/openapi.json", "/v1/node", "/v1/nodes"),
+    *("/v1/rooms", "/v1/rooms/call/participants", "/v1/rooms/call/log", "/v1/sessions", "/v1/mixes"),
 )
 
 
@@ -32,7 +32,15 @@ def traced_node(directory: Path, *settings: str) -> Iterator[NodeProcess]:
     """Run a node whose processes write each import to the file `log` in the directory."""
     directory.mkdir(exist_ok=True)
     command = [
-        *(sys.executable, "-m", "palaver.cli", "serve", "--json", "--config", write_settings(directory, ADMIN_SETTINGS)),
+        *(
+            sys.executable,
+            "-m",
+            "palaver.cli",
+            "serve",
+            "--json",
+            "--config",
+            write_settings(directory, ADMIN_SETTINGS),
+        ),
         *("--port", "0", "--http-port", "0", "--state-dir", directory / "state"),
         *(flag for setting in settings for flag in ("--set", setting)),
     ]
