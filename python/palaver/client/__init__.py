@@ -10,8 +10,10 @@ Importing this package does not import aiortc; the first use of media does.
 
 from typing import TYPE_CHECKING
 
+from palaver.client.channel import Channel, ChannelMessage
 from palaver.client.client import Client, connect
 from palaver.client.errors import (
+    ChannelError,
     ClientError,
     ConnectionLost,
     MediaEnded,
@@ -41,6 +43,9 @@ else:
 
 __all__ = [
     "Bot",
+    "Channel",
+    "ChannelError",
+    "ChannelMessage",
     "Client",
     "ClientError",
     "ConnectionLost",

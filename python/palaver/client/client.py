@@ -11,6 +11,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal
 
 from palaver.client.absence import Reason, watch_absences
+from palaver.client.channel import MAX_MESSAGE_BYTES, Channel
 from palaver.client.codec import Encoding, new_id
 from palaver.client.credentials import Token
 from palaver.client.errors import ClientError, TokenUnavailable
@@ -179,11 +180,12 @@ class Client:
     async def leave(self, *, keeps_seat: bool = False) -> None:
         """Leave the room, end all media and disconnect. Never raise because of the network.
 
-        Calls that wait for their turn get up to 2 s first.
+        Channels get up to 10 s for their acknowledgements first, and calls that wait for their turn up to 2 s.
         With `keeps_seat`, only disconnect. The participant then stays in the room for the grace period, so that another client
         with the same identity can take over.
         """
         if self._media is not None:
+            await self._media.calls.channels.drain()
             await self._media.close()
         await self._session.drain(2.0)
         # Also during a join, because the node may have added the participant already.
@@ -360,6 +362,14 @@ class Client:
     def answer_calls(self, answering: Callable[[PeerCall], Sequence[MediaStreamTrack]]) -> None:
         """Accept all peer-to-peer calls, also waiting ones. `answering` receives the new call and returns the tracks to send."""
         self.media.calls.answer(answering)
+
+    def channel(self, name: str, *, reliable: bool = True, max_message_bytes: int = MAX_MESSAGE_BYTES) -> Channel:
+        """Return a channel to all present and later peers of a peer-to-peer room, whom the client then calls and answers.
+
+        Messages of a channel that is not `reliable` may get lost or overtake each other. A peer's message of more than
+        `max_message_bytes` closes the channel to that peer. Raise ChannelError.
+        """
+        return self.media.calls.channels.create(name, reliable=reliable, max_message_bytes=max_message_bytes)
 
 
 def connect(url: str, token: Token = "", **options: Any) -> Client:

@@ -8,6 +8,7 @@ palaver.errors.PalaverError
     ├── PeerRefused        another participant refused to answer, or cannot; has reason and data
     ├── SessionLost        the session ended during the request, with everything that the client had created
     ├── TokenUnavailable   the token function has raised an exception, has timed out, or has returned no token
+    ├── ChannelError       a channel cannot be opened, or a message was not sent or not acknowledged; has reason
     └── MediaEnded         the track, the producer or the call is closed
 """
 
@@ -106,6 +107,19 @@ class SessionLost(ClientError):
 
 class TokenUnavailable(ClientError):
     """The application's token function has raised an exception (`__cause__`), has timed out, or has returned no token."""
+
+
+class ChannelError(ClientError):
+    """A channel cannot be opened, or its message was not sent or not acknowledged.
+
+    `reason` is wrong_state, conflict, limit, not_open, or a reason of the event `channelClose`.
+    """
+
+    retry = "never"
+
+    def __init__(self, reason: str, message: str) -> None:
+        self.reason = reason
+        super().__init__(message)
 
 
 class MediaEnded(ClientError):

@@ -9,7 +9,7 @@ from contextlib import suppress
 from time import monotonic
 from typing import Any, TypeVar
 
-from aiortc import MediaStreamTrack, RTCPeerConnection, RTCRtpTransceiver, RTCSessionDescription
+from aiortc import MediaStreamTrack, RTCDataChannel, RTCPeerConnection, RTCRtpTransceiver, RTCSessionDescription
 from msgspec import Struct
 from msgspec.structs import replace
 
@@ -24,7 +24,13 @@ from palaver.rtc import CODECS, FanOut, SenderTrack, apply_description, close_co
 from palaver.rtc.connection import add_candidate, mline_of
 from palaver.rtc.timeline import Media
 from palaver.sdp import Description, NegotiatedSections, NoUsableMedia, Offer, complete_answer, reject_all
-from palaver.sdp.own_offers import complete_offer, translate_answer, with_content_labels
+from palaver.sdp.own_offers import (
+    complete_offer,
+    translate_answer,
+    with_content_labels,
+    with_stopped_data,
+    without_last_section,
+)
 from palaver.sdp.text import ParsedSdp
 from palaver.timeouts import timeout_after
 
@@ -103,10 +109,16 @@ class PeerCall:
         self.ended = asyncio.Event()
         self.on_change: Callable[[], None] = lambda: None
         """Function that `PeerNegotiator` sets to learn of new tracks and states."""
+        self.on_data_channel: Callable[[RTCDataChannel], None] = lambda channel: None
+        self.on_data_change: Callable[[], None] = lambda: None
+        """Function that `Channels` sets to learn of each new connection and each negotiation."""
+        self.expects_media = False
+        """Whether a new connection needs sections for the peer's audio and video, even if the call has channels."""
         self.generation = 0
         """Sequence number of the last SDP offer from either side, by which stale offers and answers are detected."""
         self._media = media
         self._on_close = drop
+        self._wants_data = False
         self._is_suspended = False
         self._muted: Sequence[str] = ()
         self._sent: list[_SentTrack] = []
@@ -129,6 +141,8 @@ class PeerCall:
         self._pc = new_connection(self._media.client, "peer")
         self.has_expired = False
         """Whether the connection was closed because of silence, and waits for its replacement."""
+        self.has_lost_data = False
+        """Whether the SCTP association has ended on a working connection, which only a new connection repairs."""
         self._offer: _LocalOffer | None = None
         """Local offer that has no answer yet."""
         self._is_offer_due = False
@@ -136,6 +150,8 @@ class PeerCall:
         self._local_sdp = ""
         """Local description of the last finished negotiation, as the peer has got it."""
         self._is_bundled = True
+        self._is_data_declined = False
+        """Whether the peer has refused a section for data, which then causes no further offer."""
         self._peer_identity: tuple[str, ...] = ()
         self._negotiated = NegotiatedSections()
         self._candidate_mids: dict[int, str] = {}
@@ -208,6 +224,12 @@ class PeerCall:
         return bool(self._peer_identity)
 
     @property
+    def carries_data(self) -> bool:
+        """Whether the connection has a negotiated section for data channels."""
+        has_section = any(s.kind == "application" and s.is_live for s in self._negotiated.client_sections)
+        return has_section and not self.is_closing
+
+    @property
     def is_working(self) -> bool:
         """Whether the peer has been heard lately. aiortc calls a connection connected until 30 s after its last packet."""
         return self.state == "connected" and self._silent_seconds < WORKING_SECONDS
@@ -223,12 +245,22 @@ class PeerCall:
 
     @property
     def lacks_section(self) -> bool:
-        """Whether a local track has no media section, and an offer can add one now."""
+        """Whether a local track or the channels have no section, and an offer can add one now."""
         if self.offering or self.is_closing:
             return False
         if not self.is_negotiated:
             return self._is_offer_due
-        return self.state == "connected" and any(not sent.is_declined for sent in self._tracks_without_section())
+        lacks_media = any(not sent.is_declined for sent in self._tracks_without_section())
+        return self.state == "connected" and (lacks_media or self._lacks_data_section)
+
+    def add_data_section(self) -> None:
+        """Negotiate a section for data channels, on this connection and on later ones."""
+        self._wants_data, self._is_data_declined = True, False
+        self._is_offer_due |= self._is_refused
+        self.on_change()
+
+    def is_sending(self, track: MediaStreamTrack) -> bool:
+        return any(sent.track is track for sent in self._sent)
 
     def report_problem(self, message: str, *, is_refusal: bool = False) -> None:
         """Emit the event `problem`, once for each cause. After a refusal, the call has failed unless it is connected."""
@@ -270,7 +302,7 @@ class PeerCall:
 
     async def abandon_offer(self) -> None:
         """Give up the local offer, if there is one. A negotiated connection goes on without the offered tracks."""
-        self._offer = None
+        self._offer, self._is_data_declined = None, self._wants_data
         for sent in self._tracks_without_section():
             sent.is_declined = True
         await self.repair_connection()
@@ -323,9 +355,13 @@ class PeerCall:
         if generation != self.generation or (offer := self._offer) is None:
             return
         description, negotiated = translate_answer(sdp, offer.sdp, offer.engine_sdp)
+        is_data_rejected = any(s.kind == "application" and not s.is_live for s in negotiated.engine)
         if self.is_negotiated:
-            if description.identity != self._peer_identity:
+            if description.identity != self._peer_identity or (is_data_rejected and self.carries_data):
                 return await self.replace_connection()
+            if is_data_rejected:
+                offer = _LocalOffer(with_stopped_data(offer.sdp), without_last_section(offer.engine_sdp))
+                description, negotiated = translate_answer(sdp, offer.sdp, offer.engine_sdp)
             await self._pc.setLocalDescription(RTCSessionDescription(offer.engine_sdp, "offer"))
         self._read_sections(sdp, negotiated.client_mids, is_offer=False)
         await apply_description(self._pc, description, "answer")
@@ -339,6 +375,8 @@ class PeerCall:
         self._attach_tracks()
         kinds = " and ".join(sorted({sent.track.kind for sent in declined if sent.outlet is None}))
         problem = kinds and f"the peer has rejected a media section for {kinds}, which is therefore not sent"
+        if is_data_rejected:
+            self._is_data_declined, problem = True, problem or "the peer has rejected the section for channels"
         await self._store_negotiation(negotiated, description, {negotiated.client_mids.index(description.tag)}, problem)
 
     async def trickle(self, candidates: Sequence[Mapping[str, Any] | str | None]) -> None:
@@ -365,13 +403,14 @@ class PeerCall:
     # --- descriptions ---
 
     async def _create_first_offer(self) -> _LocalOffer:
-        """Create an offer with a section for each track, and at least one for audio and one for video.
+        """Create an offer with a section for each track, and at least one for audio and one for video, or only with one for data.
 
         Each section has a transport of its own for a peer without BUNDLE. Until the peer has proved to be one, only the first
-        section uses the STUN and TURN servers.
+        section uses the STUN and TURN servers. Data joins media in a further offer, because aiortc cannot apply its rejection.
         """
         kinds = [sent.track.kind for sent in self._sent]
-        for kind in [*kinds, *sorted({"audio", "video"} - set(kinds))]:
+        is_data_only = self._lacks_data_section and not (kinds or self.expects_media)
+        for kind in ["application"] if is_data_only else [*kinds, *sorted({"audio", "video"} - set(kinds))]:
             self._add_section(kind)
             self._pc.plan_transports(is_bundled=False, uses_ice_servers=self._needs_all_transports)
         self._attach_tracks()
@@ -383,12 +422,24 @@ class PeerCall:
         for sent in self._sent:
             if sent.outlet is None and not sent.is_declined:
                 self._add_section(sent.track.kind)
+        if adds_data := self._lacks_data_section:
+            self._add_section("application")
         self._attach_tracks()
         sdp = await self._pc.create_further_offer(self._negotiated.client_mids)
+        if self._pc.sctp is not None and not (adds_data or self.carries_data):
+            sdp = without_last_section(sdp)  # aiortc repeats a section for data that the peer has declined
         return _LocalOffer(complete_offer(sdp, self._local_sdp, self._negotiated, is_bundled=self._is_bundled), sdp)
 
     def _add_section(self, kind: str) -> None:
-        self._own_transceivers.add(self._pc.addTransceiver(SenderTrack(kind), "sendrecv"))
+        if kind == "application":
+            self._pc.add_data_section()
+        else:
+            self._own_transceivers.add(self._pc.addTransceiver(SenderTrack(kind), "sendrecv"))
+
+    @property
+    def _lacks_data_section(self) -> bool:
+        is_wanted = self._wants_data and not (self._is_data_declined or self.carries_data)
+        return is_wanted and not self._media.client.room.channel_obstacle(self.peer)
 
     async def _prepare_connection(self, offer: Offer) -> NegotiatedSections:
         """Replace the connection if it cannot apply an offer, and return the sections that it has after the offer."""
@@ -433,6 +484,9 @@ class PeerCall:
         elif self.state == "connected":
             self._problem = ""
         self._media.check_blocked()
+        self.expects_media |= bool(self._active_transceivers())
+        self._wants_data |= self.carries_data
+        self.on_data_change()
         await self.trickle([])
 
     # --- the connection ---
@@ -466,6 +520,7 @@ class PeerCall:
 
         pc.on("connectionstatechange", on_state)
         pc.on("track", on_track)
+        pc.on("datachannel", lambda channel: self.on_data_channel(channel) if pc is self._pc else None)
 
     def _announce_state(self) -> None:
         self._state_changed.set()
@@ -511,7 +566,7 @@ class PeerCall:
 
     async def _close_when_silent(self, pc: RTCPeerConnection) -> None:
         """Close a connection after SILENT_SECONDS without a packet, without waiting for the negotiator or the node."""
-        packets = received_packets(pc)
+        packets, had_lost_data = received_packets(pc), False
         while True:
             await asyncio.sleep(SILENCE_CHECK_SECONDS)
             if pc is not self._pc or pc.connectionState == "closed":
@@ -522,6 +577,10 @@ class PeerCall:
             earlier, packets = packets, received_packets(pc)
             if packets > earlier:
                 self._heard_at = monotonic()
+            if had_lost_data:  # only in the second round, because a hang-up ends SCTP first, too
+                self.has_lost_data = True
+                self.on_change()
+            had_lost_data = self.carries_data and pc.sctp is not None and pc.sctp.state == "closed"
 
     async def _restart_connection(self, *, is_silent: bool = False) -> None:
         """Replace the connection. With `is_silent`, the peer is not told of the end, which it would take for a hang-up."""
@@ -532,6 +591,7 @@ class PeerCall:
         self._open_connection()
         if is_silent:
             old.drop_packets()
+        self.on_data_change()
         await close_connection(old)
         self._announce_state()
 

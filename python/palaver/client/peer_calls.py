@@ -8,6 +8,7 @@ from collections.abc import Callable, Mapping, Sequence
 
 from aiortc import MediaStreamTrack
 
+from palaver.client.channels import Channels
 from palaver.client.errors import MediaEnded
 from palaver.client.events import Event
 from palaver.client.media_context import MediaContext
@@ -36,13 +37,18 @@ class PeerCalls:
         self._ended: dict[str, tuple[str, int]] = {}
         """Transport id and last generation of an ended call, by peer id. A new call with the peer continues from them."""
         self._waiting_offers: dict[str, list[Event]] = {}
+        self._unanswered: set[PeerCall] = set()
+        """Calls that exist only for the channels, and that the next handler therefore gets."""
+        self._automatic: set[PeerCall] = set()
+        """Calls that were opened while there was a channel. A program cannot foresee these, so `start` takes them over."""
         self._is_closed = False
+        self.channels = Channels(media, self._connect)
         client = media.client
         self._remove_listeners = [
             *(client.on(name, self._pass_on) for name in ("transportAnswer", "transportIce", "transportRejected")),
             *(client.on(name, self._wake_all) for name in ("reconnecting", "peerSuspended", "peerResumed")),
             client.on("transportRestart", self._on_restart),
-            client.on("peerLeft", lambda event: self._follow_identity(event["peer"])),
+            client.on("peerLeft", lambda event: self._follow_identity(event["peer"], event.get("reason", "left"))),
             client.on("resumed", self._on_resumed),
             client.on("rejoined", self._on_rejoined),
         ]
@@ -61,10 +67,14 @@ class PeerCalls:
         self._handler = answering
         for peer in self._waiting_offers:
             asyncio.get_running_loop().call_soon(self._take_offer, peer)
+        for call in self._unanswered:
+            asyncio.get_running_loop().call_soon(self._hand_over, call)
 
     async def call(self, peer: str, tracks: Sequence[MediaStreamTrack] = ()) -> PeerCall:
         """Call a peer in the room. If the peer calls at the same moment, the two calls become one."""
-        call = self.start(peer, tracks)
+        earlier = self.open.get(peer)
+        if (call := self.start(peer, tracks)) is earlier:
+            return call
         try:
             await self._negotiators[peer].wait_for_first_offer()
         except BaseException:
@@ -77,12 +87,14 @@ class PeerCalls:
         if self._is_closed or peer not in self._media.client.room.peers:
             raise MediaEnded(f"there is no peer {peer} in the room")
         if (earlier := self._negotiators.get(peer)) is not None:
+            if earlier.call in self._automatic and earlier.call.state != "closed":
+                return self._take_over(earlier.call, tracks)
             # A program may call everybody again after a new session, without looking for calls that have continued.
             if earlier.call.state not in ("failed", "closed") and not earlier.call.has_outlasted_session:
                 raise MediaEnded(f"there is already a call with {peer}")
             self._end_soon(earlier.call)
         negotiator = self._open_call(peer)
-        negotiator.call.send(*tracks)
+        self._take_over(negotiator.call, tracks)
         negotiator.start_call()
         self._take_offer(peer)  # after the own offer, whose reply shows whether the peer's is still open
         return negotiator.call
@@ -103,6 +115,7 @@ class PeerCalls:
 
     async def close(self) -> None:
         self._is_closed = True
+        self.channels.close()
         for remove in self._remove_listeners:
             remove()
         tasks = set(self._tasks.values())
@@ -121,30 +134,59 @@ class PeerCalls:
         call.transport, call.generation = self._ended.pop(peer, (TRANSPORT, 0))
         self._negotiators[peer] = negotiator = PeerNegotiator(self._media, call)
         self._tasks[call] = asyncio.create_task(negotiator.run(), name=f"negotiation with {peer}")
+        self.channels.add_call(call)
+        if self.channels.open:
+            self._automatic.add(call)
         return negotiator
 
+    def _take_over(self, call: PeerCall, tracks: Sequence[MediaStreamTrack]) -> PeerCall:
+        """Make a call one that the program has started."""
+        self._automatic.discard(call)
+        self._unanswered.discard(call)
+        call.expects_media = True
+        call.send(*(track for track in tracks if not call.is_sending(track)))
+        return call
+
+    def _connect(self, peer: str) -> None:
+        """Answer or call a peer for the channels, unless there is a call."""
+        if peer in self._waiting_offers:
+            self._take_offer(peer)
+        elif peer not in self._negotiators and (negotiator := self._accept_call(peer)) is not None:
+            negotiator.start_call()
+
     def _accept_call(self, peer: str) -> PeerNegotiator | None:
-        """Open a call with the tracks of the program's handler. Return None if there is no handler, or if it fails."""
-        if self._handler is None or self._is_closed or peer not in self._media.client.room.peers:
+        """Open a call with the tracks of the program's handler. Return None if neither a handler nor a channel wants it."""
+        if not (self._handler or self.channels.open) or self._is_closed or peer not in self._media.client.room.peers:
             return None
-        negotiator = self._open_call(peer)
+        call = self._open_call(peer).call
+        self._unanswered.add(call)
+        self._hand_over(call)
+        return self._negotiators.get(peer)
+
+    def _hand_over(self, call: PeerCall) -> None:
+        """Pass a call to the handler, if there is one. If the handler fails, refuse the call unless a channel needs it."""
+        if self._handler is None or call not in self._unanswered:
+            return
+        self._unanswered.remove(call)
         try:
-            negotiator.call.send(*self._handler(negotiator.call))
+            call.send(*self._handler(call))
         except Exception as error:
             _log.exception("the handler of calls failed")
             cause = f"the program that answers calls has failed with {type(error).__name__}"
-            negotiator.call.report_problem(cause, is_refusal=True)
-            self._end_soon(negotiator.call)
-            for offer in self._waiting_offers.pop(peer, [])[:1]:
-                self._media.spawn(send_rejection(self._media, offer, cause), f"refusal of the call of {peer}")
-            return None
-        return negotiator
+            call.report_problem(cause, is_refusal=not self.channels.open)
+            if not self.channels.open:
+                self._end_soon(call)
+                for offer in self._waiting_offers.pop(call.peer, [])[:1]:
+                    self._media.spawn(send_rejection(self._media, offer, cause), f"refusal of the call of {call.peer}")
 
-    def _remove(self, call: PeerCall) -> None:
+    def _remove(self, call: PeerCall, reason: str = "closed") -> None:
+        self._automatic.discard(call)
+        self._unanswered.discard(call)
         if (negotiator := self._negotiators.get(call.peer)) is not None and negotiator.call is call:
             del self._negotiators[call.peer]
             if call.peer in self._media.client.room.peers:
                 self._ended[call.peer] = call.transport, call.generation
+            self.channels.remove_call(call, reason)
 
     def _end_soon(self, call: PeerCall) -> None:
         """End a call in the background. A new call with its peer can start at once."""
@@ -160,7 +202,7 @@ class PeerCalls:
             if task is not None and task is not asyncio.current_task():
                 task.cancel()
 
-    def _follow_identity(self, peer: str) -> None:
+    def _follow_identity(self, peer: str, reason: str = "unreachable") -> None:
         """Continue a working call with the current session of its peer's identity, and end any other call."""
         if (negotiator := self._negotiators.get(peer)) is not None:
             call, peers = negotiator.call, self._media.client.room.peers.values()
@@ -168,7 +210,9 @@ class PeerCalls:
             if current is not None and call.is_working:
                 self._negotiators[current] = self._negotiators.pop(peer)
                 negotiator.continue_with(current)
+                self.channels.continue_call(call)
             else:
+                self._remove(call, reason)
                 self._end_soon(call)
         self._ended.pop(peer, None)
 

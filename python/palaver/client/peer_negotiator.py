@@ -6,8 +6,8 @@ One task takes all steps, and derives the next one from the state of the call, s
 |---|---|
 | an event of the peer is queued | handle the event |
 | the peer has closed the connection | end the call |
-| the connection has been silent | offer a new connection |
-| connected, and a track has no section | offer further sections |
+| the connection has been silent, or its SCTP association has ended | offer a new connection |
+| connected, and a track or the channels have no section | offer further sections |
 | an offer is open at its deadline | repeat the offer with the next generation |
 | negotiated, and not connected at the deadline | offer a new connection |
 
@@ -127,7 +127,7 @@ class PeerNegotiator:
                 await self._handlers[event.name](event)
         elif call.is_hung_up:
             await call.close()
-        elif call.has_expired:
+        elif call.has_expired or call.has_lost_data:
             await self._offer_new_connection()
         elif call.lacks_section:
             await self._offer()

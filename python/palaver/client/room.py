@@ -360,6 +360,19 @@ class Room:
         is_open = self.chat != "moderators" or bool(self.grants.get("roomAdmin"))
         return has_receiver and is_open and bool(self.grants.get("canPublishData", True))
 
+    def channel_obstacle(self, peer: str = "") -> str:
+        """Return which missing grant of this client, or of a peer, forbids channels. Return an empty string if there is none.
+
+        SCTP has no directions, so the node allows a section for data only if both sides may send and receive.
+        """
+        other = self.peers.get(peer)
+        for who, grants in ((self.you, self.grants), *([(other, other.grants)] if other else [])):
+            if who.role == "observer" or grants.get("hidden") or not grants.get("canPublishData", True):
+                return f"{who.identity} lacks the grant canPublishData"
+            if not grants.get("canSubscribe", True):
+                return f"{who.identity} lacks the grant canSubscribe"
+        return ""
+
     def may_send(self, peer: str, source: str) -> bool:
         """Return whether a peer may send a track source, such as "camera", in a peer-to-peer call.
 

@@ -140,19 +140,28 @@ class PeerConnection(RTCPeerConnection):
         self._configuration.bundlePolicy = RTCBundlePolicy.MAX_BUNDLE if is_bundled else RTCBundlePolicy.MAX_COMPAT
         self._configuration.iceServers = self._ice_servers if uses_ice_servers else []
 
+    def add_data_section(self) -> None:
+        """Make the next offer contain a section for data channels, without opening one."""
+        if self.sctp is None:
+            self.createDataChannel("", negotiated=True, id=0).close()
+
     async def create_further_offer(self, used_mids: Collection[str]) -> str:
         """Return an offer with all candidates for a negotiated connection. New sections get none of `used_mids`.
 
         aiortc cannot roll an offer back, so the caller sets this one as the local description only when its answer has arrived.
         Until then, the connection can accept an offer of the peer.
         """
-        transceivers = self.getTransceivers()
+        transceivers, has_new_data = self.getTransceivers(), self.sctp is not None and self.sctp.mid is None
         async with self._gathering:
             with gather_on(self._local_addresses):
                 new = {t.receiver.transport.transport for t in transceivers if t.mid is None and not t.stopped}
+                if self.sctp is not None and has_new_data:
+                    new.add(self.sctp.transport.transport)
                 await asyncio.gather(*(transport.iceGatherer.gather() for transport in new))
         negotiated = {t: Formats.of(t) for t in transceivers if t.mid is not None and not t.stopped}
-        return correct_offer((await self.createOffer()).sdp, transceivers, negotiated, used_mids)
+        return correct_offer(
+            (await self.createOffer()).sdp, transceivers, negotiated, used_mids, has_new_data=has_new_data
+        )
 
     def drop_packets(self) -> None:
         """Send no more media or DTLS, so that the peer gets no alert when this connection closes."""
@@ -300,7 +309,7 @@ def _ice_connection(pc: RTCPeerConnection) -> Any:
 
 def _negotiated_transports(pc: RTCPeerConnection) -> list[RTCDtlsTransport]:
     transports = [t.receiver.transport for t in pc.getTransceivers() if t.mid is not None and not t.stopped]
-    return transports if pc.sctp is None else [*transports, pc.sctp.transport]
+    return transports if pc.sctp is None or pc.sctp.mid is None else [*transports, pc.sctp.transport]
 
 
 # --- remote descriptions and candidates ---

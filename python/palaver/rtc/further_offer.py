@@ -32,6 +32,8 @@ def correct_offer(
     transceivers: Sequence[RTCRtpTransceiver],
     negotiated: dict[RTCRtpTransceiver, Formats],
     used_mids: Collection[str],
+    *,
+    has_new_data: bool = False,
 ) -> str:
     """Return an offer with the `negotiated` formats, and without `used_mids` in new sections. Update the transceivers, too."""
     description = sdp.SessionDescription.parse(offer)
@@ -51,6 +53,8 @@ def correct_offer(
         media.rtp.muxId = transceiver.mid or next(free_mids)
         if not any(codec.name.lower() == "rtx" for codec in codecs):
             media.ssrc, media.ssrc_group = media.ssrc[:1], []
+    if has_new_data:  # aiortc puts a new section for data last
+        description.media[-1].rtp.muxId = next(free_mids)
     mids: list[int | str] = [media.rtp.muxId for media in description.media if media.port != 0]
     description.group = [sdp.GroupDescription(semantic="BUNDLE", items=mids)]
     return str(description)

@@ -16,7 +16,7 @@ from palaver.sdp.agreement import MediaEngineSection, NegotiatedSections, stoppe
 from palaver.sdp.description import Description
 from palaver.sdp.text import MAX_NATIVE_SECTIONS, ParsedSdp, SdpError, sdp_text
 
-_MID_OF_MEDIA: Final = re.compile(r"^m=(?:audio|video) .*\n(?:(?!m=).*\n)*?a=mid:(\S+)", re.MULTILINE)
+_MID_OF_MEDIA: Final = re.compile(r"^m=.*\n(?:(?!m=).*\n)*?a=mid:(\S+)", re.MULTILINE)
 
 
 def complete_offer(engine: str, previous: str, negotiated: NegotiatedSections, *, is_bundled: bool) -> str:
@@ -29,6 +29,16 @@ def complete_offer(engine: str, previous: str, negotiated: NegotiatedSections, *
         mids = dict.fromkeys([negotiated.tag, *(mid for mid, section in sections.items() if not section.is_stopped)])
         session.append(f"a=group:BUNDLE {' '.join(mids)}")
     return sdp_text(session, [section.text for section in sections.values()])
+
+
+def without_last_section(engine: str) -> str:
+    """Return the engine's offer without its last section, which must be new and is therefore last in the BUNDLE group."""
+    return re.sub(r"(?m)^(a=group:BUNDLE.*) \S+", r"\1", engine[: engine.rindex("\nm=") + 1])
+
+
+def with_stopped_data(sdp: str) -> str:
+    """Return a local description in which the section for data is rejected."""
+    return re.sub(r"(?m)^m=application \d+", "m=application 0", sdp)
 
 
 def with_content_labels(sdp: str, screen_mids: Collection[str]) -> str:

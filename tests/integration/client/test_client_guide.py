@@ -53,12 +53,13 @@ RUNS: dict[str, tuple[list[type[MediaStreamTrack]], Callable[[RunningNode, Clien
 ROBOT, DRIVER = code_blocks(PAGE, "python", "One driver at a time")
 (WHOLE_CALL,) = code_blocks(PAGE, "python", "A whole call")
 (VIEWER,) = code_blocks(PAGE, "python", "Peer-to-peer calls")
+(CHANNEL,) = code_blocks(PAGE, "python", "Data channels")
 PORTER, _ = code_blocks(PAGE, "python", "Bots")
 
 
 def test_every_example_in_the_python_client_guide_has_a_test() -> None:
     run = [program(heading) for heading in RUNS]
-    assert sorted(code_blocks(PAGE, "python")) == sorted([*run, ROBOT, DRIVER, PORTER, WHOLE_CALL, VIEWER])
+    assert sorted(code_blocks(PAGE, "python")) == sorted([*run, ROBOT, DRIVER, PORTER, WHOLE_CALL, VIEWER, CHANNEL])
 
 
 def program(heading: str) -> str:
@@ -87,6 +88,13 @@ async def start(stack: AsyncExitStack, node: RunningNode, code: str, identity: s
     """Run a program for as long as the stack is open."""
     process = run_example(code, node.token(identity), folder=folder, places={GATEWAY: node.url})
     return await stack.enter_async_context(process)
+
+
+async def test_documented_channel_example_greets_its_second_instance(tmp_path: Path) -> None:
+    async with running_node() as node, AsyncExitStack() as stack:
+        programs = [await start(stack, node, CHANNEL, name, tmp_path) for name in ("ada", "ben")]
+        results = [(*await process.communicate(), process.returncode) for process in programs]
+    assert results == [(b"hello from ben\n", b"", 0), (b"hello from ada\n", b"", 0)]
 
 
 async def test_documented_robot_control_example_passes_control_to_the_second_driver_when_the_first_stops(
