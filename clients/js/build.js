@@ -28,7 +28,7 @@ const INLINED = {
   "palaver": ["happy-eyeballs", "heartbeat", "lease-keeper", "peer-requests", "reconnector", "room", "route", "unreliable-channel"],
   "palaver-call": ["repair-delay", "stats"],
   "palaver-media-node": ["subscriptions"],
-  "palaver-peer-to-peer": ["peer-connection", "peer-tracks", "remote-peer"],
+  "palaver-peer-to-peer": ["channel", "peer-connection", "peer-tracks", "remote-peer"],
 };
 
 const compile = (...options) => execFileSync("tsc", options, { stdio: "inherit", shell: process.platform === "win32" });
@@ -90,8 +90,9 @@ async function buildPages() {
     }
   // The empty `tsconfigRaw` keeps esbuild from applying tsconfig.json, which is for src/.
   const common = { bundle: true, minify: true, logLevel: "warning", absWorkingDir: resolve("served"), tsconfigRaw: {} };
-  // Only English, the fallback for missing texts, is bundled. Other languages load on demand.
-  const external = names.filter((name) => /^demo-words-(?!en\.)/.test(name)).map((name) => `./${name}`);
+  // Only English, the fallback for missing texts, is bundled. Other languages and data channels load on demand.
+  const languages = names.filter((name) => /^demo-words-(?!en\.)/.test(name));
+  const external = [...languages, "palaver-channel-hub.js"].map((name) => `./${name}`);
   for (const [page, styles] of Object.entries(PAGES)) {
     const contents = styles.map((name) => `@import "./${name}";`).join("\n");
     await build({ ...common, stdin: { contents, loader: "css", resolveDir: common.absWorkingDir }, outfile: `${page}-bundle.css` });

@@ -6,6 +6,7 @@
 import { watchAbsence, type AbsenceReason } from "./palaver-absence.js";
 import { preferRedundancy, withAudioNack, withStereo } from "./palaver-audio.js";
 import { CallStateTracker, SOURCES, tracksOf, type CallState, type Kind } from "./palaver-call-state.js";
+import type { Channel, ChannelOptions } from "./palaver-channel.js";
 import { Emitter } from "./palaver-emitter.js";
 import { PalaverError, RequestRefused } from "./palaver-errors.js";
 import { newId } from "./palaver-requests.js";
@@ -493,6 +494,11 @@ export class Call extends Emitter<CallEvents> {
 
   publish(_tracks: Tracks): Promise<void> {
     return Promise.resolve();
+  }
+
+  /** Return a named data channel to all present and later peers, and start the call if needed. Throw unless the call is peer-to-peer. */
+  channel(_name: string, _options?: ChannelOptions): Channel {
+    throw new PalaverError('channels need a room that was opened with call: "p2p"', "wrong_state");
   }
 
   /** Replace the track of a source without a new offer, for example after a change of camera. The caller must stop the old track. */

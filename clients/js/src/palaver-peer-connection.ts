@@ -44,10 +44,12 @@ export function hasBundle(sdp: string): boolean {
 
 /** Connection to one peer. `RemotePeer` decides when to negotiate, and when to replace the connection. */
 export class PeerConnection extends Transport {
-  /** Called when a received track gets or loses media, and when the attempt to connect has failed. */
+  /** Called when a received track gets or loses media, when the peer opens a data channel, and when the attempt to connect has failed. */
   onChange = () => {};
   /** Whether the peer labels its sections with `a=content`. Other peers would take a screen for a second camera. */
   supportsScreens = false;
+  /** Data channels that the peer has opened, and that the call's channels have not taken over. */
+  readonly dataChannels = new Set<RTCDataChannel>();
   /** Received tracks, including those that carry no media yet. */
   readonly #tracks = new Map<RTCRtpTransceiver, MediaStreamTrack>();
   /** Sections of the latest remote description; undefined before the first one. */
@@ -76,6 +78,12 @@ export class PeerConnection extends Transport {
       this.#tracks.set(transceiver, track);
       track.onmute = track.onunmute = () => this.onChange();
     };
+    // `ondatachannel` is left to the program.
+    this.pc.addEventListener?.("datachannel", ({ channel }) => {
+      this.dataChannels.add(channel);
+      channel.addEventListener("close", () => this.dataChannels.delete(channel));
+      this.onChange();
+    });
   }
 
   override get isOffering(): boolean {
@@ -124,12 +132,12 @@ export class PeerConnection extends Transport {
     this.#isWithdrawn = false;
   }
 
-  /** Local description, with `a=content:slides` in the sections of a screen and `a=content:main` in the others. */
+  /** Local description, with `a=content:slides` in the sections of a screen and `a=content:main` in the others, even in that for data. */
   override get sdp(): string {
     return partsOf(super.sdp).map((part) => {
       const transceiver = this.#transceivers.find(({ mid }) => mid === midOf(part));
       const content = transceiver && isScreen(this.#sourceOf(transceiver)) ? "slides" : "main";
-      return part.replace(/^m=(audio|video) .*\r?\n([ic]=.*\r?\n)*/, `$&a=content:${content}\r\n`);
+      return part.replace(/^m=.*\r?\n([ic]=.*\r?\n)*/, `$&a=content:${content}\r\n`);
     }).join("");
   }
 

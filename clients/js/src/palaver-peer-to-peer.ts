@@ -1,6 +1,7 @@
 /** A full-mesh call with one RTCPeerConnection per participant. */
 
 import { Call, P2P, retryMs, type Tracks, type ReceiveOptions } from "./palaver-call.js";
+import { Channel, type ChannelOptions } from "./palaver-channel.js";
 import { RemotePeer, type Mesh } from "./palaver-remote-peer.js";
 import { localLevels, SpeakerLevels } from "./palaver-speaker-levels.js";
 import type { Palaver } from "./palaver.js";
@@ -25,7 +26,8 @@ export class PeerToPeerCall extends Call {
   /** Number of times in a row that a local track could not be announced. */
   #failedAnnouncements = 0;
   #announceTimer: ReturnType<typeof setTimeout> | undefined;
-  #stopKeepingPeers = () => {};
+  /** Undefined until the call has started. */
+  #stopKeepingPeers: (() => void) | undefined;
 
   override get connections(): RTCPeerConnection[] {
     return [...this.#peers.values()].flatMap(({ connection }) => connection?.pc ?? []);
@@ -48,8 +50,9 @@ export class PeerToPeerCall extends Call {
     return levels.length > 0 ? Math.max(...levels) : undefined;
   }
 
-  /** Connect to all other participants, current and future. */
+  /** Connect to all other participants, current and future. Further calls have no effect. */
   start(_options?: ReceiveOptions): void {
+    if (this.#stopKeepingPeers || this.closed) return;
     this.watchMedia();
     this.#stopKeepingPeers = this.client.keepPeers((peer) => this.#peers.get(peer)?.isConnected === true);
     this.listen({
@@ -62,8 +65,8 @@ export class PeerToPeerCall extends Call {
         // Newcomers make the offers, but they do not see the audience.
         this.#remotePeer(peer).connectAfter(this.client.you?.unlisted ? 0 : NEWCOMER_MS);
       },
-      peerLeft: ({ peer }) => {
-        this.#followIdentity(peer);
+      peerLeft: ({ peer, reason }) => {
+        this.#followIdentity(peer, reason);
         this.checkBlocked();
       },
       youRole: () => {
@@ -82,6 +85,17 @@ export class PeerToPeerCall extends Call {
       transportRejected: (rejected) => this.#peers.get(rejected.from)?.onRejected(rejected),
     });
     if (this.client.state === "joined") this.#connectAll(true);
+  }
+
+  override channel(name: string, options?: ChannelOptions): Channel {
+    const mesh = this.#mesh;
+    return new Channel(name, (channel) => {
+      const loaded = import("./palaver-channel-hub.js")
+        .then(({ ChannelHub }) => (mesh.channels ??= new ChannelHub(this, this.#peers)).add(channel, options));
+      mesh.loading = loaded.catch((error) => this.problem(error));
+      this.start();
+      return loaded;
+    });
   }
 
   /** Return whether the call answers offers with this transport id. A program that listens to offers itself gets the other ids. */
@@ -115,20 +129,21 @@ export class PeerToPeerCall extends Call {
     super.close();
     this.#speakerLevels.stop();
     clearTimeout(this.#announceTimer);
+    this.#mesh.channels?.close();
     this.#hangUp();
   }
 
   /** Close all connections. Peers who cannot hear of the session's end from a node notice it only by this. */
   #hangUp(): void {
     for (const peer of [...this.#peers.keys()]) this.#remove(peer);
-    this.#stopKeepingPeers();
+    this.#stopKeepingPeers?.();
   }
 
   /** Continue a working connection with the current session of a peer's identity, and close any other connection. */
-  #followIdentity(peer: string): void {
+  #followIdentity(peer: string, reason = "timeout"): void {
     const remote = this.#peers.get(peer);
     const current = remote?.isConnected && [...this.client.peers.values()].find(({ identity }) => identity === remote.identity);
-    if (!current) return this.#remove(peer);
+    if (!current) return this.#remove(peer, reason);
     this.#peers.delete(peer);
     this.#peers.set(current.id, remote);
     remote.continueWith(current.id);
@@ -159,11 +174,12 @@ export class PeerToPeerCall extends Call {
     return remote;
   }
 
-  #remove(peer: string): void {
+  #remove(peer: string, reason?: string): void {
     const remote = this.#peers.get(peer);
     if (!remote) return;
     this.#peers.delete(peer);
     remote.close();
+    this.#mesh.channels?.remove(remote, reason);
     const byPeer = earlierCalls.get(this.client) ?? new Map();
     earlierCalls.set(this.client, byPeer);
     if (this.client.peers.has(peer)) byPeer.set(peer, { transport: remote.address.transport, generation: remote.generation });

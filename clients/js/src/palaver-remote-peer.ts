@@ -1,6 +1,7 @@
 /** Negotiation with one participant of a peer-to-peer call: offers, answers, glare, and the recovery from their failures. */
 
 import { retryMs, type Call, type Source } from "./palaver-call.js";
+import type { ChannelHub } from "./palaver-channel-hub.js";
 import { PalaverError, RequestRefused } from "./palaver-errors.js";
 import { hasBundle, PeerConnection, type PeerAddress } from "./palaver-peer-connection.js";
 import { PeerTracks } from "./palaver-peer-tracks.js";
@@ -37,6 +38,10 @@ export interface Mesh {
   /** Return whether the participant announces tracks of a peer-to-peer call. */
   hasCall(peer: string): boolean;
   restoreMedia(): void;
+  /** Data channels of the call, once the program has asked for one and their module has loaded. */
+  channels?: ChannelHub;
+  /** Loading of that module, which signaling waits for, so that the first offer has all sections. Never rejects. */
+  loading?: Promise<unknown>;
 }
 
 /**
@@ -106,7 +111,7 @@ export class RemotePeer {
   }
 
   /** Whether this side waits for neither a description nor a connection. */
-  get #isSettled(): boolean {
+  get isSettled(): boolean {
     const { connection } = this;
     return !this.#owesOffer && !connection?.isOffering && !(connection?.isInUse && !connection.isConnected);
   }
@@ -115,6 +120,11 @@ export class RemotePeer {
   get #sentTracks(): Map<Source, MediaStreamTrack> {
     const sent = [...this.call.local.values()].filter(({ producer, muted, held }) => producer && !muted && !held);
     return new Map(sent.map(({ source, track }) => [source, track]));
+  }
+
+  /** Whether the program uses channels, and neither side has media. */
+  get #isDataOnly(): boolean {
+    return !!this.mesh.channels && this.call.local.size === 0 && !this.mesh.hasCall(this.address.to) && !this.connection?.receivedTracks.length;
   }
 
   get #name(): string {
@@ -126,7 +136,7 @@ export class RemotePeer {
 
   /** Offer at once, unless the connection works and has no open offer. */
   connect(): void {
-    void this.#enqueue(() => (this.connection && this.#isSettled ? this.#offerMissing() : this.#offerAgain()));
+    void this.#enqueue(() => (this.connection && this.isSettled ? this.#offerMissing() : this.#offerAgain()));
   }
 
   /** Offer after `delayMs`, unless the peer has offered by then. */
@@ -152,7 +162,7 @@ export class RemotePeer {
     });
   }
 
-  /** Send the call's current tracks, with a further offer if one of them has no section. */
+  /** Send the call's current tracks and channels, with a further offer if one of them has no section. */
   publish(): void {
     this.assignTracks();
     void this.#enqueue(() => (this.connection || this.#owesOffer ? this.#offerMissing() : this.#offer()));
@@ -178,13 +188,14 @@ export class RemotePeer {
     if (this.#isClosed) return;
     const { connection } = this;
     const isReachable = this.#client.state === "joined" && !this.#client.peers.get(this.address.to)?.suspended;
-    if (!isReachable || this.#isSettled) this.#clearDeadline();
+    if (!isReachable || this.isSettled) this.#clearDeadline();
     else if (!this.#deadline && (this.#owesOffer || connection?.isOffering))
       this.#setDeadline(Math.min(MAX_REPEAT_MS, REPEAT_MS * 2 ** this.#failedOffers));
     else if (!this.#deadline) this.#setRestartDeadline(CONNECT_MS);
     if (isReachable && connection?.hasFailed && !this.mesh.isCutOff())
       this.#report("peer_unreachable", `nothing gets through to ${this.#name}: the node may offer no TURN server, or a firewall may be in the way`);
     this.#tracks?.update(this.connection?.receivedTracks ?? []);
+    if (!this.#isClosed) this.mesh.channels?.update(this);
   }
 
   close(): void {
@@ -243,6 +254,7 @@ export class RemotePeer {
   /** Run a signaling step after all earlier ones. Never rejects. */
   #enqueue(step: () => Promise<void>): Promise<void> {
     return (this.#queue = this.#queue.then(async () => {
+      if (this.mesh.loading) await this.mesh.loading;
       if (this.#isClosed) return;
       await step().catch((error) => this.#reportError(error));
       this.update();
@@ -284,11 +296,12 @@ export class RemotePeer {
     return this.#offer();
   }
 
-  /** Offer sections for the local tracks that have none, such as a shared screen. An open offer has to be answered first. */
+  /** Offer sections for the local tracks that have none, such as a shared screen, and for channels. An open offer has to be answered first. */
   async #offerMissing(): Promise<void> {
     const { connection } = this;
     if (!connection || connection.isOffering) return;
-    if (!connection.addSections([...this.call.local.keys()]) && !this.#isRejected) return;
+    const lacksData = this.mesh.channels?.addSection(this);
+    if (!connection.addSections([...this.call.local.keys()]) && !lacksData && !this.#isRejected) return;
     this.assignTracks();
     await this.#offer();
   }
@@ -296,7 +309,8 @@ export class RemotePeer {
   /** Send an offer, or repeat the open one. If this side has no socket, or the peer no session, only note that an offer is due. */
   async #offer(): Promise<void> {
     if (this.#isClosed) return;
-    this.#owesOffer = true;
+    this.#owesOffer = !this.#isDataOnly || this.mesh.channels?.isWanted(this) === true;
+    if (!this.#owesOffer) return this.#disconnect(); // the node would refuse the only section
     if (this.#client.state !== "joined" || this.#client.peers.get(this.address.to)?.seatlessMs !== undefined) return;
     this.#hasOfferFailed = false;
     try {
@@ -322,7 +336,8 @@ export class RemotePeer {
     const connection = this.#use(new PeerConnection(this.#client, this.address, this.#isBundled));
     connection.supportsScreens = this.#supportsScreens;
     // Turning on a device later needs no offer. With a section for each track, the next offers of both sides cannot cross again.
-    connection.addSections(["microphone", "camera", ...this.call.local.keys()]);
+    if (!this.#isDataOnly) connection.addSections(["microphone", "camera", ...this.call.local.keys()]);
+    this.mesh.channels?.addSection(this);
     this.assignTracks();
     return connection;
   }

@@ -43,20 +43,26 @@ async (url) => {
     return client;
   };
 
-  /** Start a call of the browser client, which sends a camera of this width. */
-  globalThis.startCall = async (client, width) => {
+  /** Create a call of the browser client. */
+  globalThis.newCall = (client) => {
     const call = callOf(client);
     const person = { client, call, id: client.you.peer, problems: [] };
     call.on("problem", ({ error }) => person.problems.push(error));
     cleanups.push(() => call.close());
-    call.start();
-    if (width) await call.publish({ camera: video(width) });
     person.view = (identity) => call.state.participants.find((participant) => participant.identity === identity);
     /** Wait for a frame of a participant's camera or screen, and return its width. */
     person.sees = async (identity, source = "camera") => {
       await until(() => person.view(identity)?.tracks[source]?.muted === false);
       return (await widthOf(person.view(identity).tracks[source])) ?? person.sees(identity, source);
     };
+    return person;
+  };
+
+  /** Start a call of the browser client, which sends a camera of this width. */
+  globalThis.startCall = async (client, width) => {
+    const person = newCall(client);
+    person.call.start();
+    if (width) await person.call.publish({ camera: video(width) });
     return person;
   };
 

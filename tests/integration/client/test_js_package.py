@@ -155,6 +155,7 @@ def test_browser_bundle_is_smaller_than_42_kb() -> None:
         wanted = {name for text in loaded.values() for name in re.findall(r'from ?"\./(.*?)"', text)} - set(loaded)
     size = len(gzip.compress("".join(loaded.values()).encode()))
     assert 10_000 < size < 42_000
+    assert "palaver-channel-hub.js" not in loaded, "channels load on demand"
 
 
 @pytest.mark.quick

@@ -62,6 +62,16 @@ def test_missing_data_grant_rejects_only_the_data_channel_section(stage: Stage) 
     assert refused.value.data["need"] == "canPublishData"
 
 
+@pytest.mark.parametrize("grants", [{}, {"canPublish": False, "canPublishData": True}])
+def test_connection_for_data_alone_needs_no_grant_to_publish_media(stage: Stage, grants: dict[str, bool]) -> None:
+    """Without restrictions, the descriptions take the fast path."""
+    alice, bob = stage.enter_with("alice", **grants), stage.enter_with("bob", **grants)
+    only_data = offer(data_channel())
+    assert tell(alice, bob, only_data) == tell(bob, alice, only_data, method="sdpAnswer") == only_data
+    (connection,) = stage.plane.sessions.rooms["room"].negotiation.connections.values()
+    assert connection.is_guarded == bool(grants)
+
+
 @pytest.mark.parametrize(
     "line",
     [

@@ -4,6 +4,7 @@
  */
 import { type AbsenceReason } from "./palaver-absence.js";
 import { type CallState, type Kind } from "./palaver-call-state.js";
+import type { Channel, ChannelOptions } from "./palaver-channel.js";
 import { Emitter } from "./palaver-emitter.js";
 import { newId } from "./palaver-requests.js";
 import { type CallStats } from "./palaver-stats.js";
@@ -195,6 +196,8 @@ export declare class Call extends Emitter<CallEvents> {
     /** Register tracks as the call's local tracks without sending them yet. A new track unpublishes the previous track of the same source. */
     take(tracks: Tracks): void;
     publish(_tracks: Tracks): Promise<void>;
+    /** Return a named data channel to all present and later peers, and start the call if needed. Throw unless the call is peer-to-peer. */
+    channel(_name: string, _options?: ChannelOptions): Channel;
     /** Replace the track of a source without a new offer, for example after a change of camera. The caller must stop the old track. */
     replace(source: Source, track: MediaStreamTrack): Promise<void>;
     /** Stop sending a source. The caller must stop the track. Never rejects. */

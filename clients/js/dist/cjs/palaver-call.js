@@ -340,6 +340,9 @@ class Call extends palaver_emitter_js_1.Emitter {
     publish(_tracks) {
         return Promise.resolve();
     }
+    channel(_name, _options) {
+        throw new palaver_errors_js_1.PalaverError('channels need a room that was opened with call: "p2p"', "wrong_state");
+    }
     async replace(source, track) {
         const local = this.local.get(source);
         if (!local)

@@ -14,10 +14,12 @@ export declare class PeerConnection extends Transport {
     #private;
     readonly address: PeerAddress;
     readonly isBundled: boolean;
-    /** Called when a received track gets or loses media, and when the attempt to connect has failed. */
+    /** Called when a received track gets or loses media, when the peer opens a data channel, and when the attempt to connect has failed. */
     onChange: () => void;
     /** Whether the peer labels its sections with `a=content`. Other peers would take a screen for a second camera. */
     supportsScreens: boolean;
+    /** Data channels that the peer has opened, and that the call's channels have not taken over. */
+    readonly dataChannels: Set<RTCDataChannel>;
     /** With `isBundled`, the connection gathers candidates only once, but refuses descriptions without BUNDLE. */
     constructor(client: Palaver, address: PeerAddress, isBundled: boolean);
     get isOffering(): boolean;
@@ -37,7 +39,7 @@ export declare class PeerConnection extends Transport {
      */
     canAnswer(sdp: string): boolean;
     protected setLocalDescription(description: RTCSessionDescriptionInit): Promise<void>;
-    /** Local description, with `a=content:slides` in the sections of a screen and `a=content:main` in the others. */
+    /** Local description, with `a=content:slides` in the sections of a screen and `a=content:main` in the others, even in that for data. */
     get sdp(): string;
     accept(description: RTCSessionDescriptionInit): Promise<void>;
     /** Apply an offer in place of an open local one, and set the answer as local description. Reject if the connection closes. */

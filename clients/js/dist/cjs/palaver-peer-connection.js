@@ -21,6 +21,7 @@ class PeerConnection extends palaver_call_js_1.Transport {
     isBundled;
     onChange = () => { };
     supportsScreens = false;
+    dataChannels = new Set();
     #tracks = new Map();
     #remoteSections;
     #fingerprint = "";
@@ -40,6 +41,11 @@ class PeerConnection extends palaver_call_js_1.Transport {
             this.#tracks.set(transceiver, track);
             track.onmute = track.onunmute = () => this.onChange();
         };
+        this.pc.addEventListener?.("datachannel", ({ channel }) => {
+            this.dataChannels.add(channel);
+            channel.addEventListener("close", () => this.dataChannels.delete(channel));
+            this.onChange();
+        });
     }
     get isOffering() {
         return super.isOffering && !this.#isWithdrawn;
@@ -74,7 +80,7 @@ class PeerConnection extends palaver_call_js_1.Transport {
         return partsOf(super.sdp).map((part) => {
             const transceiver = this.#transceivers.find(({ mid }) => mid === midOf(part));
             const content = transceiver && (0, exports.isScreen)(this.#sourceOf(transceiver)) ? "slides" : "main";
-            return part.replace(/^m=(audio|video) .*\r?\n([ic]=.*\r?\n)*/, `$&a=content:${content}\r\n`);
+            return part.replace(/^m=.*\r?\n([ic]=.*\r?\n)*/, `$&a=content:${content}\r\n`);
         }).join("");
     }
     async accept(description) {

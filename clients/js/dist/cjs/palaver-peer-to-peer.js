@@ -1,7 +1,41 @@
 "use strict";
+var __createBinding = (this && this.__createBinding) || (Object.create ? (function(o, m, k, k2) {
+    if (k2 === undefined) k2 = k;
+    var desc = Object.getOwnPropertyDescriptor(m, k);
+    if (!desc || ("get" in desc ? !m.__esModule : desc.writable || desc.configurable)) {
+      desc = { enumerable: true, get: function() { return m[k]; } };
+    }
+    Object.defineProperty(o, k2, desc);
+}) : (function(o, m, k, k2) {
+    if (k2 === undefined) k2 = k;
+    o[k2] = m[k];
+}));
+var __setModuleDefault = (this && this.__setModuleDefault) || (Object.create ? (function(o, v) {
+    Object.defineProperty(o, "default", { enumerable: true, value: v });
+}) : function(o, v) {
+    o["default"] = v;
+});
+var __importStar = (this && this.__importStar) || (function () {
+    var ownKeys = function(o) {
+        ownKeys = Object.getOwnPropertyNames || function (o) {
+            var ar = [];
+            for (var k in o) if (Object.prototype.hasOwnProperty.call(o, k)) ar[ar.length] = k;
+            return ar;
+        };
+        return ownKeys(o);
+    };
+    return function (mod) {
+        if (mod && mod.__esModule) return mod;
+        var result = {};
+        if (mod != null) for (var k = ownKeys(mod), i = 0; i < k.length; i++) if (k[i] !== "default") __createBinding(result, mod, k[i]);
+        __setModuleDefault(result, mod);
+        return result;
+    };
+})();
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.PeerToPeerCall = void 0;
 const palaver_call_js_1 = require("./palaver-call.js");
+const palaver_channel_js_1 = require("./palaver-channel.js");
 const palaver_remote_peer_js_1 = require("./palaver-remote-peer.js");
 const palaver_speaker_levels_js_1 = require("./palaver-speaker-levels.js");
 const NEWCOMER_MS = 2000;
@@ -18,7 +52,7 @@ class PeerToPeerCall extends palaver_call_js_1.Call {
     #speakerLevels = new palaver_speaker_levels_js_1.SpeakerLevels((peer) => this.#levelOf(peer), (speakers) => this.client.emit("activeSpeakers", speakers));
     #failedAnnouncements = 0;
     #announceTimer;
-    #stopKeepingPeers = () => { };
+    #stopKeepingPeers;
     get connections() {
         return [...this.#peers.values()].flatMap(({ connection }) => connection?.pc ?? []);
     }
@@ -36,6 +70,8 @@ class PeerToPeerCall extends palaver_call_js_1.Call {
         return levels.length > 0 ? Math.max(...levels) : undefined;
     }
     start(_options) {
+        if (this.#stopKeepingPeers || this.closed)
+            return;
         this.watchMedia();
         this.#stopKeepingPeers = this.client.keepPeers((peer) => this.#peers.get(peer)?.isConnected === true);
         this.listen({
@@ -48,8 +84,8 @@ class PeerToPeerCall extends palaver_call_js_1.Call {
                     return;
                 this.#remotePeer(peer).connectAfter(this.client.you?.unlisted ? 0 : NEWCOMER_MS);
             },
-            peerLeft: ({ peer }) => {
-                this.#followIdentity(peer);
+            peerLeft: ({ peer, reason }) => {
+                this.#followIdentity(peer, reason);
                 this.checkBlocked();
             },
             youRole: () => {
@@ -72,6 +108,15 @@ class PeerToPeerCall extends palaver_call_js_1.Call {
         });
         if (this.client.state === "joined")
             this.#connectAll(true);
+    }
+    channel(name, options) {
+        const mesh = this.#mesh;
+        return new palaver_channel_js_1.Channel(name, (channel) => {
+            const loaded = Promise.resolve().then(() => __importStar(require("./palaver-channel-hub.js"))).then(({ ChannelHub }) => (mesh.channels ??= new ChannelHub(this, this.#peers)).add(channel, options));
+            mesh.loading = loaded.catch((error) => this.problem(error));
+            this.start();
+            return loaded;
+        });
     }
     #owns(peer, transport) {
         return transport === palaver_call_js_1.P2P || transport === this.#peers.get(peer)?.address.transport || this.client.listenerCount("transportOffer") === 1;
@@ -101,18 +146,19 @@ class PeerToPeerCall extends palaver_call_js_1.Call {
         super.close();
         this.#speakerLevels.stop();
         clearTimeout(this.#announceTimer);
+        this.#mesh.channels?.close();
         this.#hangUp();
     }
     #hangUp() {
         for (const peer of [...this.#peers.keys()])
             this.#remove(peer);
-        this.#stopKeepingPeers();
+        this.#stopKeepingPeers?.();
     }
-    #followIdentity(peer) {
+    #followIdentity(peer, reason = "timeout") {
         const remote = this.#peers.get(peer);
         const current = remote?.isConnected && [...this.client.peers.values()].find(({ identity }) => identity === remote.identity);
         if (!current)
-            return this.#remove(peer);
+            return this.#remove(peer, reason);
         this.#peers.delete(peer);
         this.#peers.set(current.id, remote);
         remote.continueWith(current.id);
@@ -142,12 +188,13 @@ class PeerToPeerCall extends palaver_call_js_1.Call {
         this.#peers.set(peer, remote);
         return remote;
     }
-    #remove(peer) {
+    #remove(peer, reason) {
         const remote = this.#peers.get(peer);
         if (!remote)
             return;
         this.#peers.delete(peer);
         remote.close();
+        this.#mesh.channels?.remove(remote, reason);
         const byPeer = earlierCalls.get(this.client) ?? new Map();
         earlierCalls.set(this.client, byPeer);
         if (this.client.peers.has(peer))

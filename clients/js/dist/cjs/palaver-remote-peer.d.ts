@@ -1,5 +1,6 @@
 /** Negotiation with one participant of a peer-to-peer call: offers, answers, glare, and the recovery from their failures. */
 import { type Call } from "./palaver-call.js";
+import type { ChannelHub } from "./palaver-channel-hub.js";
 import { PeerConnection, type PeerAddress } from "./palaver-peer-connection.js";
 import type { TransportAnswer, TransportIce, TransportOffer, TransportRejected, TransportRestart } from "./protocol.js";
 /** Functions of the call that all its peers share. */
@@ -10,6 +11,10 @@ export interface Mesh {
     /** Return whether the participant announces tracks of a peer-to-peer call. */
     hasCall(peer: string): boolean;
     restoreMedia(): void;
+    /** Data channels of the call, once the program has asked for one and their module has loaded. */
+    channels?: ChannelHub;
+    /** Loading of that module, which signaling waits for, so that the first offer has all sections. Never rejects. */
+    loading?: Promise<unknown>;
 }
 /**
  * Another participant, with the connection to that participant. All signaling steps run one at a time, and the connection may be replaced
@@ -32,6 +37,8 @@ export declare class RemotePeer {
     get generation(): number;
     /** Whether media can flow now, so that the connection is worth keeping without a node. */
     get isConnected(): boolean;
+    /** Whether this side waits for neither a description nor a connection. */
+    get isSettled(): boolean;
     /** Offer at once, unless the connection works and has no open offer. */
     connect(): void;
     /** Offer after `delayMs`, unless the peer has offered by then. */
@@ -41,7 +48,7 @@ export declare class RemotePeer {
      * node learns of the connection and applies its grants. The program gets the same tracks again, after the events of the new session.
      */
     continueWith(peer: string): void;
-    /** Send the call's current tracks, with a further offer if one of them has no section. */
+    /** Send the call's current tracks and channels, with a further offer if one of them has no section. */
     publish(): void;
     assignTracks(): void;
     /** Restart ICE if the path is lost, and make the offer that had to wait for a socket. `isSilent` means that incoming RTP has stopped. */

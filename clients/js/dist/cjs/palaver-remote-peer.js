@@ -56,7 +56,7 @@ class RemotePeer {
     get isConnected() {
         return this.connection !== undefined && this.connection.isConnected && this.connection.isWorking;
     }
-    get #isSettled() {
+    get isSettled() {
         const { connection } = this;
         return !this.#owesOffer && !connection?.isOffering && !(connection?.isInUse && !connection.isConnected);
     }
@@ -64,12 +64,15 @@ class RemotePeer {
         const sent = [...this.call.local.values()].filter(({ producer, muted, held }) => producer && !muted && !held);
         return new Map(sent.map(({ source, track }) => [source, track]));
     }
+    get #isDataOnly() {
+        return !!this.mesh.channels && this.call.local.size === 0 && !this.mesh.hasCall(this.address.to) && !this.connection?.receivedTracks.length;
+    }
     get #name() {
         const participant = this.#client.peers.get(this.address.to);
         return participant?.name || (participant?.identity ?? this.address.to);
     }
     connect() {
-        void this.#enqueue(() => (this.connection && this.#isSettled ? this.#offerMissing() : this.#offerAgain()));
+        void this.#enqueue(() => (this.connection && this.isSettled ? this.#offerMissing() : this.#offerAgain()));
     }
     connectAfter(delayMs) {
         this.#owesOffer = true;
@@ -111,7 +114,7 @@ class RemotePeer {
             return;
         const { connection } = this;
         const isReachable = this.#client.state === "joined" && !this.#client.peers.get(this.address.to)?.suspended;
-        if (!isReachable || this.#isSettled)
+        if (!isReachable || this.isSettled)
             this.#clearDeadline();
         else if (!this.#deadline && (this.#owesOffer || connection?.isOffering))
             this.#setDeadline(Math.min(MAX_REPEAT_MS, REPEAT_MS * 2 ** this.#failedOffers));
@@ -120,6 +123,8 @@ class RemotePeer {
         if (isReachable && connection?.hasFailed && !this.mesh.isCutOff())
             this.#report("peer_unreachable", `nothing gets through to ${this.#name}: the node may offer no TURN server, or a firewall may be in the way`);
         this.#tracks?.update(this.connection?.receivedTracks ?? []);
+        if (!this.#isClosed)
+            this.mesh.channels?.update(this);
     }
     close() {
         this.#isClosed = true;
@@ -172,6 +177,8 @@ class RemotePeer {
     }
     #enqueue(step) {
         return (this.#queue = this.#queue.then(async () => {
+            if (this.mesh.loading)
+                await this.mesh.loading;
             if (this.#isClosed)
                 return;
             await step().catch((error) => this.#reportError(error));
@@ -209,7 +216,8 @@ class RemotePeer {
         const { connection } = this;
         if (!connection || connection.isOffering)
             return;
-        if (!connection.addSections([...this.call.local.keys()]) && !this.#isRejected)
+        const lacksData = this.mesh.channels?.addSection(this);
+        if (!connection.addSections([...this.call.local.keys()]) && !lacksData && !this.#isRejected)
             return;
         this.assignTracks();
         await this.#offer();
@@ -217,7 +225,9 @@ class RemotePeer {
     async #offer() {
         if (this.#isClosed)
             return;
-        this.#owesOffer = true;
+        this.#owesOffer = !this.#isDataOnly || this.mesh.channels?.isWanted(this) === true;
+        if (!this.#owesOffer)
+            return this.#disconnect();
         if (this.#client.state !== "joined" || this.#client.peers.get(this.address.to)?.seatlessMs !== undefined)
             return;
         this.#hasOfferFailed = false;
@@ -246,7 +256,9 @@ class RemotePeer {
             return this.connection;
         const connection = this.#use(new palaver_peer_connection_js_1.PeerConnection(this.#client, this.address, this.#isBundled));
         connection.supportsScreens = this.#supportsScreens;
-        connection.addSections(["microphone", "camera", ...this.call.local.keys()]);
+        if (!this.#isDataOnly)
+            connection.addSections(["microphone", "camera", ...this.call.local.keys()]);
+        this.mesh.channels?.addSection(this);
         this.assignTracks();
         return connection;
     }

@@ -403,6 +403,10 @@ export class Call extends Emitter {
     publish(_tracks) {
         return Promise.resolve();
     }
+    /** Return a named data channel to all present and later peers, and start the call if needed. Throw unless the call is peer-to-peer. */
+    channel(_name, _options) {
+        throw new PalaverError('channels need a room that was opened with call: "p2p"', "wrong_state");
+    }
     /** Replace the track of a source without a new offer, for example after a change of camera. The caller must stop the old track. */
     async replace(source, track) {
         const local = this.local.get(source);

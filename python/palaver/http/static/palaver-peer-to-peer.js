@@ -1,5 +1,6 @@
 /** A full-mesh call with one RTCPeerConnection per participant. */
 import { Call, P2P, retryMs } from "./palaver-call.js";
+import { Channel } from "./palaver-channel.js";
 import { RemotePeer } from "./palaver-remote-peer.js";
 import { localLevels, SpeakerLevels } from "./palaver-speaker-levels.js";
 /** Time that a newcomer has for its offer, in ms. A newcomer that only answers is called then. */
@@ -20,7 +21,8 @@ export class PeerToPeerCall extends Call {
     /** Number of times in a row that a local track could not be announced. */
     #failedAnnouncements = 0;
     #announceTimer;
-    #stopKeepingPeers = () => { };
+    /** Undefined until the call has started. */
+    #stopKeepingPeers;
     get connections() {
         return [...this.#peers.values()].flatMap(({ connection }) => connection?.pc ?? []);
     }
@@ -39,8 +41,10 @@ export class PeerToPeerCall extends Call {
             .flatMap(({ receiver }) => receiver.getSynchronizationSources?.()[0]?.audioLevel ?? []);
         return levels.length > 0 ? Math.max(...levels) : undefined;
     }
-    /** Connect to all other participants, current and future. */
+    /** Connect to all other participants, current and future. Further calls have no effect. */
     start(_options) {
+        if (this.#stopKeepingPeers || this.closed)
+            return;
         this.watchMedia();
         this.#stopKeepingPeers = this.client.keepPeers((peer) => this.#peers.get(peer)?.isConnected === true);
         this.listen({
@@ -54,8 +58,8 @@ export class PeerToPeerCall extends Call {
                 // Newcomers make the offers, but they do not see the audience.
                 this.#remotePeer(peer).connectAfter(this.client.you?.unlisted ? 0 : NEWCOMER_MS);
             },
-            peerLeft: ({ peer }) => {
-                this.#followIdentity(peer);
+            peerLeft: ({ peer, reason }) => {
+                this.#followIdentity(peer, reason);
                 this.checkBlocked();
             },
             youRole: () => {
@@ -78,6 +82,16 @@ export class PeerToPeerCall extends Call {
         });
         if (this.client.state === "joined")
             this.#connectAll(true);
+    }
+    channel(name, options) {
+        const mesh = this.#mesh;
+        return new Channel(name, (channel) => {
+            const loaded = import("./palaver-channel-hub.js")
+                .then(({ ChannelHub }) => (mesh.channels ??= new ChannelHub(this, this.#peers)).add(channel, options));
+            mesh.loading = loaded.catch((error) => this.problem(error));
+            this.start();
+            return loaded;
+        });
     }
     /** Return whether the call answers offers with this transport id. A program that listens to offers itself gets the other ids. */
     #owns(peer, transport) {
@@ -111,20 +125,21 @@ export class PeerToPeerCall extends Call {
         super.close();
         this.#speakerLevels.stop();
         clearTimeout(this.#announceTimer);
+        this.#mesh.channels?.close();
         this.#hangUp();
     }
     /** Close all connections. Peers who cannot hear of the session's end from a node notice it only by this. */
     #hangUp() {
         for (const peer of [...this.#peers.keys()])
             this.#remove(peer);
-        this.#stopKeepingPeers();
+        this.#stopKeepingPeers?.();
     }
     /** Continue a working connection with the current session of a peer's identity, and close any other connection. */
-    #followIdentity(peer) {
+    #followIdentity(peer, reason = "timeout") {
         const remote = this.#peers.get(peer);
         const current = remote?.isConnected && [...this.client.peers.values()].find(({ identity }) => identity === remote.identity);
         if (!current)
-            return this.#remove(peer);
+            return this.#remove(peer, reason);
         this.#peers.delete(peer);
         this.#peers.set(current.id, remote);
         remote.continueWith(current.id);
@@ -157,12 +172,13 @@ export class PeerToPeerCall extends Call {
         this.#peers.set(peer, remote);
         return remote;
     }
-    #remove(peer) {
+    #remove(peer, reason) {
         const remote = this.#peers.get(peer);
         if (!remote)
             return;
         this.#peers.delete(peer);
         remote.close();
+        this.#mesh.channels?.remove(remote, reason);
         const byPeer = earlierCalls.get(this.client) ?? new Map();
         earlierCalls.set(this.client, byPeer);
         if (this.client.peers.has(peer))

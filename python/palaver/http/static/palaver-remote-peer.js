@@ -88,7 +88,7 @@ export class RemotePeer {
         return this.connection !== undefined && this.connection.isConnected && this.connection.isWorking;
     }
     /** Whether this side waits for neither a description nor a connection. */
-    get #isSettled() {
+    get isSettled() {
         const { connection } = this;
         return !this.#owesOffer && !connection?.isOffering && !(connection?.isInUse && !connection.isConnected);
     }
@@ -97,6 +97,10 @@ export class RemotePeer {
         const sent = [...this.call.local.values()].filter(({ producer, muted, held }) => producer && !muted && !held);
         return new Map(sent.map(({ source, track }) => [source, track]));
     }
+    /** Whether the program uses channels, and neither side has media. */
+    get #isDataOnly() {
+        return !!this.mesh.channels && this.call.local.size === 0 && !this.mesh.hasCall(this.address.to) && !this.connection?.receivedTracks.length;
+    }
     get #name() {
         const participant = this.#client.peers.get(this.address.to);
         return participant?.name || (participant?.identity ?? this.address.to);
@@ -104,7 +108,7 @@ export class RemotePeer {
     // ---- reasons to negotiate
     /** Offer at once, unless the connection works and has no open offer. */
     connect() {
-        void this.#enqueue(() => (this.connection && this.#isSettled ? this.#offerMissing() : this.#offerAgain()));
+        void this.#enqueue(() => (this.connection && this.isSettled ? this.#offerMissing() : this.#offerAgain()));
     }
     /** Offer after `delayMs`, unless the peer has offered by then. */
     connectAfter(delayMs) {
@@ -128,7 +132,7 @@ export class RemotePeer {
             this.call.emit("connection", { peer: this.address.to, state: this.connection?.pc.connectionState });
         });
     }
-    /** Send the call's current tracks, with a further offer if one of them has no section. */
+    /** Send the call's current tracks and channels, with a further offer if one of them has no section. */
     publish() {
         this.assignTracks();
         void this.#enqueue(() => (this.connection || this.#owesOffer ? this.#offerMissing() : this.#offer()));
@@ -154,7 +158,7 @@ export class RemotePeer {
             return;
         const { connection } = this;
         const isReachable = this.#client.state === "joined" && !this.#client.peers.get(this.address.to)?.suspended;
-        if (!isReachable || this.#isSettled)
+        if (!isReachable || this.isSettled)
             this.#clearDeadline();
         else if (!this.#deadline && (this.#owesOffer || connection?.isOffering))
             this.#setDeadline(Math.min(MAX_REPEAT_MS, REPEAT_MS * 2 ** this.#failedOffers));
@@ -163,6 +167,8 @@ export class RemotePeer {
         if (isReachable && connection?.hasFailed && !this.mesh.isCutOff())
             this.#report("peer_unreachable", `nothing gets through to ${this.#name}: the node may offer no TURN server, or a firewall may be in the way`);
         this.#tracks?.update(this.connection?.receivedTracks ?? []);
+        if (!this.#isClosed)
+            this.mesh.channels?.update(this);
     }
     close() {
         this.#isClosed = true;
@@ -218,6 +224,8 @@ export class RemotePeer {
     /** Run a signaling step after all earlier ones. Never rejects. */
     #enqueue(step) {
         return (this.#queue = this.#queue.then(async () => {
+            if (this.mesh.loading)
+                await this.mesh.loading;
             if (this.#isClosed)
                 return;
             await step().catch((error) => this.#reportError(error));
@@ -255,12 +263,13 @@ export class RemotePeer {
             this.connection.needsRestart = true;
         return this.#offer();
     }
-    /** Offer sections for the local tracks that have none, such as a shared screen. An open offer has to be answered first. */
+    /** Offer sections for the local tracks that have none, such as a shared screen, and for channels. An open offer has to be answered first. */
     async #offerMissing() {
         const { connection } = this;
         if (!connection || connection.isOffering)
             return;
-        if (!connection.addSections([...this.call.local.keys()]) && !this.#isRejected)
+        const lacksData = this.mesh.channels?.addSection(this);
+        if (!connection.addSections([...this.call.local.keys()]) && !lacksData && !this.#isRejected)
             return;
         this.assignTracks();
         await this.#offer();
@@ -269,7 +278,9 @@ export class RemotePeer {
     async #offer() {
         if (this.#isClosed)
             return;
-        this.#owesOffer = true;
+        this.#owesOffer = !this.#isDataOnly || this.mesh.channels?.isWanted(this) === true;
+        if (!this.#owesOffer)
+            return this.#disconnect(); // the node would refuse the only section
         if (this.#client.state !== "joined" || this.#client.peers.get(this.address.to)?.seatlessMs !== undefined)
             return;
         this.#hasOfferFailed = false;
@@ -301,7 +312,9 @@ export class RemotePeer {
         const connection = this.#use(new PeerConnection(this.#client, this.address, this.#isBundled));
         connection.supportsScreens = this.#supportsScreens;
         // Turning on a device later needs no offer. With a section for each track, the next offers of both sides cannot cross again.
-        connection.addSections(["microphone", "camera", ...this.call.local.keys()]);
+        if (!this.#isDataOnly)
+            connection.addSections(["microphone", "camera", ...this.call.local.keys()]);
+        this.mesh.channels?.addSection(this);
         this.assignTracks();
         return connection;
     }

@@ -1,0 +1,66 @@
+/** Participants with data channels, on top of peer_calls.js. */
+() => {
+  /** Everybody who has got a channel. */
+  globalThis.people = [];
+
+  /** Give a participant of `startCall` the channel `chat`, whose messages go to `inbox` and whose other events go to `events`. */
+  globalThis.addChannel = (person, name = "chat", options = {}) => {
+    const identities = new Map();
+    Object.assign(person, { inbox: [], events: [], unsentBytes: 0 });
+    person.sections = () => person.call.connections[0].localDescription.sdp.match(/(?<=^m=)\w+/gm);
+    person.open = (...parameters) => {
+      person.chat = person.call.channel(...parameters);
+      person.chat.on("message", ({ data }) => person.inbox.push(data));
+      person.chat.on("open", ({ peer }) => person.events.push(`open ${identities.set(peer, person.client.peers.get(peer).identity).get(peer)}`));
+      person.chat.on("close", ({ peer, reason, unsentBytes }) => {
+        person.events.push(`close ${identities.get(peer)} ${reason}`);
+        person.unsentBytes += unsentBytes;
+      });
+    };
+    person.open(name, options);
+    people.push(person);
+    return person;
+  };
+
+  /** Start a call with a channel and no media. */
+  globalThis.chatter = async (client, name) => addChannel(newCall(client), name);
+
+  /** Return Anna and Ben, once their channel is open. */
+  globalThis.pair = async (grants) => {
+    const both = [await chatter(await join("anna", grants)), await chatter(await join("ben", grants))];
+    await until(() => both.every(({ chat }) => chat.peers.length === 1));
+    return both;
+  };
+
+  /** Send numbered messages without a pause. Return a function that stops, and tells whether each message has arrived once and in order. */
+  globalThis.stream = (sender, receiver) => {
+    let [count, isStopped] = [0, false];
+    const sending = (async () => {
+      while (!isStopped) await sender.chat.send(String(count++).padEnd(20_000));
+    })();
+    return async () => {
+      const last = count + 100;
+      await until(() => count > last);
+      isStopped = true;
+      await sending.then(() => sender.chat.flush());
+      return receiver.inbox.length === count && receiver.inbox.every((text, index) => Number(text) === index);
+    };
+  };
+
+  /** Return a function that returns the highest `bufferedAmount` of any data channel from now on. */
+  globalThis.watchBuffers = () => {
+    const { send } = RTCDataChannel.prototype;
+    let most = 0;
+    RTCDataChannel.prototype.send = function (data) {
+      send.call(this, data);
+      most = Math.max(most, this.bufferedAmount);
+    };
+    return () => most;
+  };
+
+  globalThis.noise = (length) => new Uint8Array(length).map((_, index) => Math.imul(index, 2654435761) >>> 24);
+  globalThis.failure = (promise) => promise.then(() => "no failure", ({ reason }) => reason);
+  /** Return a hash of a message that also tells text from bytes. */
+  globalThis.digest = async (data) =>
+    `${typeof data === "string"} ${new Uint32Array(await crypto.subtle.digest("SHA-256", await new Blob([data]).arrayBuffer()))}`;
+}
