@@ -40,6 +40,8 @@ PAIR_BARS: Final = {PALAVER: (0.5, 0.33), WORKERS: (0.7, 0.33)}
 STAYING_BARS: Final = (0.5, 0.33)
 MAX_IN_FLIGHT: Final = 64
 """Number of unfinished pairs at which paced clients wait for the server."""
+MIN_RATE_SHARE: Final = 0.9
+"""Share of the paced rate below which the table has a note. A turn also includes the time of its last pair."""
 UNPACED_IN_FLIGHT: Final = 8
 """Number of unfinished pairs in steps whose CPU time does not count."""
 
@@ -112,6 +114,7 @@ class DoorComparison:
         self._flags = [f"--set={setting}" for setting in settings]
         self._rows: list[Row] = []
         self._versions: list[str] = []
+        self._notes: list[str] = []
         self.skipped = Skipped()
         self.failures: list[str] = []
         """Sentence for each part that has failed."""
@@ -137,7 +140,8 @@ class DoorComparison:
     def section(self, target: str) -> Section:
         """Return the results so far. `target` is the target of make that has measured them."""
         origin = " ".join([describe_origin(target), *self._versions, f"Rounds: {self._effort.rounds}."])
-        return Section("doors", origin, self._rows, "\n\n".join(filter(None, [*self.failures, str(self.skipped)])))
+        notes = filter(None, [*self.failures, *self._notes, str(self.skipped)])
+        return Section("doors", origin, self._rows, "\n\n".join(notes))
 
     def _install_rivals(self) -> None:
         if "rival" in self._servers:
@@ -163,8 +167,10 @@ class DoorComparison:
                 turns.run(pair=("pairs", effort.pairs, effort.pairs_per_second, MAX_IN_FLIGHT))
         micros, rates = turns.cpu_micros("pair"), turns.values("pair", lambda step: step.units / step.seconds)
         for name in micros:
-            rounds = ", ".join(f"{value:,.0f}" for value in micros[name])
-            print_progress(f"  {load.title} at {name}: {rounds} µs at {median(rates[name]):,.0f} pairs a second")
+            rounds, rate = ", ".join(f"{value:,.0f}" for value in micros[name]), median(rates[name])
+            print_progress(f"  {load.title} at {name}: {rounds} µs")
+            if rate < MIN_RATE_SHARE * effort.pairs_per_second:
+                self._notes.append(f"{load.title} reached only {rate:,.0f} pairs a second at {name}.")
         for name, title in (PALAVER, "one process"), (WORKERS, "two workers"):
             if name in load.bars:
                 figure = Figure(f"CPU per pair, {load.title}, {title}", "{:,.0f} µs", micros, load.bars[name])

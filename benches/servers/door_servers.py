@@ -8,11 +8,12 @@ from __future__ import annotations
 import json
 from collections.abc import Sequence
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final, NamedTuple
 
-from benches.common.loaded_node import PROGRAM, print_progress
+from benches.common.loaded_node import PROGRAM, check_tuned_paths, print_progress
 from benches.common.server import PEERS, SERVER_CORE, STOP_SECONDS, Server
 from benches.overload.overload_lab import wait_until_linked
 from benches.program import install
@@ -81,6 +82,9 @@ def start_node(clients: Path, protocol: str, workers: int, flags: Sequence[str],
     stack.enter_context(node)
     if workers > 1:
         wait_until_linked(node.side_ports)
+    if protocol == "palaver":
+        check = partial(check_tuned_paths, node.side_ports, ("sdpOffer", "iceCandidate"), has_workers=workers > 1)
+        stack.push(lambda error_type, *_: None if error_type else check())
     pids = [node.process.pid, *(worker["pid"] for worker in node.where.get("workers", ()))]
     print_progress(f"  processes of the node for {protocol}: {', '.join(map(str, pids))}")  # for a profiler
     return Side(stack, pids, clients, protocol, node.url.removesuffix("/v1") + PATHS.get(protocol, ""), ORIGIN)
