@@ -125,17 +125,15 @@ class ProtocolAdapters:
                 gateway_settings=lambda: plane.sessions.settings.gateway,
             )
             self.entrances += whip.entrances()
-        self._gateway = gateway
         early_refusal = partial(_require_native_engine, engine_refusal)
         guard = EntranceGuard(gateway, plane, checks_origins=settings.check_origins, early_refusal=early_refusal)
-        self._server = AdapterHttpServer(guard, self.entrances)
+        self.server = AdapterHttpServer(guard, self.entrances)
 
     async def start(self) -> None:
-        await self._server.start()
-        self._gateway.table.door = self._server
+        await self.server.start()
 
     async def close(self) -> None:
-        await self._server.close()
+        await self.server.close()
 
 
 def _recordings_entrance(

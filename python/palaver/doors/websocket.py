@@ -45,6 +45,10 @@ class PendingSocket(asyncio.BufferedProtocol):
         transport.set_protocol(self)
 
     @property
+    def transport(self) -> asyncio.Transport:
+        return self._transport
+
+    @property
     def is_abandoned(self) -> bool:
         """Whether the client has closed the connection, even if the event loop has not noticed that yet."""
         return self._transport.is_closing() or has_peer_closed(self._transport.get_extra_info("socket").fileno())

@@ -165,7 +165,7 @@ class FrameReader(SocketReader, asyncio.BufferedProtocol):
             counters = table.counters
             counters.messages_in += len(messages)
             counters.bytes_in += payload
-            table.deliver(connection, messages)
+            connection.deliver(messages)
         if control is not None:
             opcode, data = control
             if opcode == CLOSE:
@@ -430,6 +430,11 @@ class WebSocketConnection(Outbox):
         return self.descriptor < 0
 
     @property
+    def keepalive_seconds(self) -> float:
+        """Interval between two keepalive checks, in seconds."""
+        return self._table.keepalive_seconds
+
+    @property
     def queued_bytes(self) -> int:
         """Number of bytes waiting to be sent, in the send queue and in the transport."""
         return self.waiting_bytes + (self._transport.get_write_buffer_size() if self._is_transport_blocked else 0)
@@ -556,7 +561,7 @@ class WebSocketConnection(Outbox):
                 return None
             self._auth_deadline = now + seconds  # the token may be in a message that this node has not handled yet
         if now >= self._next_keepalive:
-            self._next_keepalive = now + self._table.keepalive_seconds
+            self._next_keepalive = now + self.keepalive_seconds
             if self.accepts_keepalives and self._reader.is_binary_known and self.authenticated:
                 self.set_keepalives(True)
             is_alive = self._reader.take_activity() or self._is_reading_paused
@@ -611,6 +616,10 @@ class WebSocketConnection(Outbox):
         del self._reader
 
     # --- what the frame reader calls ---
+
+    def deliver(self, messages: list[bytes]) -> None:
+        """Pass the messages of one read to the gateway's handler."""
+        self._table.deliver(self, messages)
 
     def peer_closed(self, close: CloseFrame) -> None:
         self._transition(ConnectionEvent.PEER_CLOSE)

@@ -26,6 +26,7 @@ from palaver.settings import LiveSettings, Settings
 from palaver.settings.addresses import url_host
 from palaver.settings.workers import Worker
 from palaver.sharing.media.hosted_media import EngineFactory, MediaRpcServer
+from palaver.sharing.names.relay import NAME_PREFIX, NameRelay
 from palaver.sharing.owner_requests import RequestHandler
 from palaver.sharing.roster import NodeRoster
 from palaver.sharing.router import DeferredRoomRouter, RoomRouter
@@ -91,6 +92,7 @@ class RoomRouterDriver:
         self.media_nodes: dict[str, MediaNode] = {}
         """Reachable media nodes by node id, which the router updates."""
         self.timers = LoopTimers()
+        self.names = NameRelay(time.monotonic, is_clustered=True)
         self.hosted_media = MediaRpcServer(self.timers.call_later, _call_soon, self.forwarding.owns, engine)
         self.links: InterNodeLinks | None = None
         self._worker_handoff = worker_handoff
@@ -138,6 +140,7 @@ class RoomRouterDriver:
             client_url=client_url(self._settings, gateway.address[1], "" if gateway.is_mounted else cluster.advertised),
             name=cluster.name,
             voter=voter,
+            names=self.names,
         )
         router.links.tickets = self.links.tickets
         router.roster.set_location(*self._location)
@@ -145,7 +148,7 @@ class RoomRouterDriver:
         self.forwarding.start(router, plane.messages)
         gateway.table.may_read, gateway.table.may_write = router.native_may_read, router.may_write
         if self._worker_handoff is not None:
-            gateway.intake.find_inbox = partial(self._worker_handoff.find_inbox, router.ownership.likely_owner)
+            gateway.intake.find_inbox = partial(self._worker_handoff.find_inbox, self._likely_owner)
             router.on_members = self._worker_handoff.set_members
             self._worker_handoff.set_members(router.roster.members)
             gateway.divert_while_draining(partial(self._worker_handoff.divert, lambda: router.roster.eligible))
@@ -153,6 +156,10 @@ class RoomRouterDriver:
         cluster.on_event(self._handle_event)
         self._knows_all_members = not cluster.may_know_others
         self._update_members()
+
+    def _likely_owner(self, hint: str) -> NodeIncarnation:
+        """Return the member that should get the socket of a request, which names a room or a PeerJS id."""
+        return self.names.owner_of(hint) if hint.startswith(NAME_PREFIX) else self.router.ownership.likely_owner(hint)
 
     def _announce_app(self, roster: NodeRoster) -> None:
         """Announce this node's App, and keep APP_FILE unless the cluster ends with the supervisor of its workers."""
@@ -170,6 +177,10 @@ class RoomRouterDriver:
     @property
     def has_started(self) -> bool:
         return self.forwarding.router is not None
+
+    @property
+    def lacks_app(self) -> bool:
+        return self.has_started and self.router.roster.lacks_app
 
     @property
     def is_formed(self) -> bool:

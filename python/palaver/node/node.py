@@ -119,7 +119,7 @@ class SignalingNode:
         self.gateway, self.side_port = parts.gateway, parts.side_port
         self.cluster, self.rooms, self.other_nodes = parts.cluster, parts.rooms, parts.other_nodes
         self.webhooks, self.spans = parts.webhooks, parts.spans
-        self.app_calls = parts.app_calls
+        self.app_calls, self.relay_doors = parts.app_calls, parts.relay_doors
         self.health, self.recorders = parts.health, parts.recorders
         self.reloader, self.lag, self.load = parts.reloader, parts.lag, parts.load
         self.started = asyncio.Event()
@@ -556,6 +556,8 @@ class SignalingNode:
             with isolate("disk"):
                 if (hang := self.disks.find_state_hang()) is not None:
                     plane.writes.refuse_requests(str(hang.strerror))
+            with isolate("relay of names"):
+                parts.relay_doors.tick(now)
             with isolate("TURN"):
                 parts.turn.tick()
             if now >= catch_up_at:

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Protocol
 
 from palaver.admin import AdminApi
 from palaver.doors import ProtocolAdapters
+from palaver.doors.relay import RelayDoors
 from palaver.ledger.writer import LedgerWriter
 from palaver.node.admin_nodes import LinkedClusterAdminClient
 from palaver.node.agents import AgentDispatcher
@@ -55,6 +56,7 @@ class NodeParts(ReloadableParts, Protocol):
     engine_switch: EngineSwitch
     certificates: CertificateManager | None
     doors: ProtocolAdapters
+    relay_doors: RelayDoors
     drain: NodeDrain
     machine_drain: MachineDrain | None
     other_nodes: LinkedClusterAdminClient | None

@@ -18,6 +18,7 @@ from msgspec.structs import replace
 from palaver.admin import AdminApi
 from palaver.auth.tokens import mint_for_room
 from palaver.doors import ProtocolAdapters
+from palaver.doors.relay import RelayAccess, RelayDoors
 from palaver.errors import StartError
 from palaver.features.catalog import register_features
 from palaver.features.leases.feature import Leases
@@ -65,6 +66,7 @@ from palaver.rooms.session_manager import RandomBytePool
 from palaver.rooms.turns import TurnScheduler
 from palaver.settings import LiveSettings, Settings, Worker, rulings_file
 from palaver.settings.workers import machine_directory
+from palaver.sharing.names.relay import NameRelay
 from palaver.sharing.router import DeferredRoomRouter
 from palaver.signaling.media import T
 from palaver.signaling.plane import SignalingPlane
@@ -355,6 +357,14 @@ class NodeComponents(NodeParts):
             engine_refusal=self.engine_switch.refusal,
             ask_owner=nodes.ask_owner if nodes else None,
             open_recording=self.finished_recordings.open_file,
+        )
+        self.relay_doors = gateway.table.door = RelayDoors(
+            gateway=gateway,
+            relay=NameRelay(time.monotonic, is_clustered=False) if rooms is None else rooms.names,
+            access=RelayAccess(plane, name, self.join_authorizer, lambda: rooms is not None and rooms.lacks_app),
+            settings=live,
+            others=self.doors.server,
+            spawn=partial(tasks.start, name="handshake at a door"),
         )
         self.agents = AgentDispatcher(
             live,

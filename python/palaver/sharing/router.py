@@ -39,6 +39,7 @@ from palaver.sharing.media.hosted_media import MediaRpcServer
 from palaver.sharing.media.media_nodes import MediaNodes, engine_status
 from palaver.sharing.media.media_placement import MediaPlacement
 from palaver.sharing.media.remote_media_node import FutureLike
+from palaver.sharing.names.relay import NameRelay
 from palaver.sharing.owner_requests import OwnerRequestForwarder, RequestHandler
 from palaver.sharing.ownership import Ownership
 from palaver.sharing.records import BanReplication, RoomSetupReplication
@@ -98,6 +99,7 @@ class RoomRouter:
         client_url: str = "",
         name: str = "",
         voter: Voter,
+        names: NameRelay | None = None,
     ) -> None:
         """Create a router, which `DeferredRoomRouter.start` connects to the links.
 
@@ -106,7 +108,7 @@ class RoomRouter:
         admin requests from other nodes. `hand_off` passes clients to other processes on this machine. `is_sibling` tells
         whether a member is a worker of the same supervisor, and `is_running` whether the process of a member without a link still
         runs. `is_routed` tells whether a load balancer may have chosen this node by a client's room. `client_url` is the
-        WebSocket URL that other nodes announce for this one.
+        WebSocket URL that other nodes announce for this one. `names` gets the links, the members, and its own messages.
         """
         self._plane = plane
         self._is_sibling = is_sibling
@@ -135,6 +137,9 @@ class RoomRouter:
         """Called with the linked members after each change."""
 
         links = self.links = IndirectLinks(links, later, clock)
+        self._names, self._has_settled = names, False
+        if names is not None:
+            names.attach(links)
         self.replicas = ReplicaStore(links, lambda: plane.sessions.settings.limits, clock, plane.sessions.event_ids)
         self.roster = NodeRoster(
             links=links,
@@ -292,8 +297,22 @@ class RoomRouter:
             self._plane.sessions.event_ids.slot = self.roster.own_status.id_slot
         self.majority.refresh()
         self.rooms.set_members(members, weights, is_settled)
+        self._has_settled |= is_settled
+        if self._names is not None:
+            self._update_names(self._names)
         if is_settled and self._buffered is not None:
             self._soon(self._resume_after_stall)
+
+    def _update_names(self, names: NameRelay) -> None:
+        """Pass the members to the relay of names. A stall changes nothing there, because the members still count on this node."""
+        roster, statuses = self.roster, self.roster.statuses
+        members = {m for m in roster.members if roster.has_feature(m, wire.NAMES) or not roster.has_status(m)}
+        announced = (members | {self.links.me}) if self._has_settled else members
+        names.set_members(members, {m for m in announced if statuses[m.node].weight}, self._has_settled)
+
+    def _handle_name_message(self, member: NodeIncarnation, message: wire.NameMessage) -> None:
+        if self._names is not None:
+            self._names.handle(member, message)
 
     def _resume_after_stall(self) -> None:
         """Handle the messages that were buffered since a stall, now that the owners of all rooms are known."""
@@ -500,6 +519,7 @@ class RoomRouter:
             wire.RoomSetupRecordsRequest: self.room_setup.send_missing,
             wire.RoomSetupRecords: partial(self._handle_records, self.room_setup.handle_records),
             **dict.fromkeys(get_args(wire.ReplicaUpdate), self.replicas.apply),
+            **dict.fromkeys(get_args(wire.NameMessage), self._handle_name_message),
         }
 
     def _handle_records(

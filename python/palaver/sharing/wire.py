@@ -35,7 +35,9 @@ ROOM_COUNTERS: Final = "room-counters"
 """Feature of a successor that applies `ReplicatedCounters`."""
 USER_TICKETS: Final = "user-tickets"
 """Feature of a node that shows a ticket from its user's secret in a cluster on loopback without other credentials."""
-FEATURES: Final = REQUIRED_FEATURES | {CONSENSUS, ROOM_COUNTERS, USER_TICKETS}
+NAMES: Final = "names"
+"""Feature of a node that takes part in the relay of names."""
+FEATURES: Final = REQUIRED_FEATURES | {CONSENSUS, NAMES, ROOM_COUNTERS, USER_TICKETS}
 """Additions to this protocol that this release understands. A node must use one that is not required only with members that
 announce it, because earlier releases skip unknown messages silently."""
 TRANSLATED_SDP: Final = "translated-sdp"
@@ -786,6 +788,95 @@ class RoomSetupRecords(Message, frozen=True, tag="Entries"):
     entries: list[bytes]
     is_last: bool = False
 
+
+class NameClaim(Message, frozen=True):
+    """Request of a client for a PeerJS id, or the report that a client holds one."""
+
+    route = "home", "owner"
+    name: str
+    number: int
+    secret: bytes
+    held_seconds: float | None
+    """Time since an owner has granted the claim, in seconds; None for a request."""
+
+
+class NameVerdict(Message, frozen=True):
+    """Decision on a claim. A refusal also ends a claim that was granted."""
+
+    route = "owner", "home"
+    number: int
+    is_granted: bool
+
+
+class NameProbe(Message, frozen=True):
+    """Question whether the holder of an id is alive, because another client claims the id."""
+
+    route = "owner", "home"
+    number: int
+
+
+class NameProbeReply(Message, frozen=True):
+    """Report that the holder of an id has answered a ping."""
+
+    route = "home", "owner"
+    name: str
+    number: int
+
+
+class NameSubscription(Message, frozen=True):
+    """Report that clients of the sender subscribe to a y-webrtc topic."""
+
+    route = "home", "owner"
+    name: str
+
+
+class NameRelease(Message, frozen=True):
+    """End of a claim, or of the sender's subscriptions to a topic."""
+
+    route = "home", "owner"
+    name: str
+    number: int
+    """Number of the claim; 0 for subscriptions."""
+
+
+class NameSend(Message, frozen=True):
+    """WebSocket frame for the listeners of an id or a topic."""
+
+    route = "member", "owner"
+    name: str
+    frame: bytes
+    sender: str
+    """Name that is told if the frame finds no holder in time; empty for a frame that does not wait."""
+
+
+class NameDelivery(Message, frozen=True):
+    """WebSocket frame for the receiver's listeners of an id or a topic."""
+
+    route = "owner", "home"
+    name: str
+    frame: bytes
+    sender: str
+
+
+class NameView(Message, frozen=True):
+    """Members that own ids and topics in the sender's view. The sender has announced all its listeners to them."""
+
+    route = "member", "member"
+    owners: list[NodeIncarnation]
+
+
+NameMessage = (
+    NameClaim
+    | NameVerdict
+    | NameProbe
+    | NameProbeReply
+    | NameSubscription
+    | NameRelease
+    | NameSend
+    | NameDelivery
+    | NameView
+)
+"""Message of the relay of names (`sharing/names/`). Its owner is that of a name, not of a room."""
 
 AnyMessage: Final = Union[tuple(Message.__subclasses__())]  # noqa: UP007 — all of the above
 

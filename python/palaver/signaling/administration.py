@@ -139,6 +139,8 @@ class ModerationService:
     send_token: Callable[[SignalingSession], None] = field(init=False, default=lambda session: None)
     """Function that sends a participant a token with its changed grants, if this node can sign one."""
     features: list[SignalingFeature] = field(init=False, default_factory=list)
+    enforced_bans: int = field(init=False, default=0)
+    """Number of bans and revocations that have taken effect, for the clients that are in no room."""
     _rooms_to_check: dict[str, bool] = field(init=False, default_factory=dict)
     """Rooms whose invitations have changed since `_follow_invitations`, each with whether guests lose a role."""
     _ban_scopes: set[str] = field(init=False, default_factory=set)
@@ -426,6 +428,7 @@ class ModerationService:
         self._enforce_in_features(records)
 
     def _enforce_in_features(self, records: list[BanRecord]) -> int:
+        self.enforced_bans += len(records)
         return sum(feature.enforce_bans(records) for feature in self.features)
 
     def replace_banned(self, session: SignalingSession, record: BanRecord) -> None:

@@ -101,7 +101,7 @@ def identities(node: RunningNode) -> list[str]:
 
 async def test_every_livekit_whip_and_whep_route_is_covered_by_the_access_and_limit_tests() -> None:
     async with node_with() as node:
-        router = node.node._parts.doors._server._runner.app.router
+        router = node.node._parts.doors.server._runner.app.router
         requests = [(client.method, client.target) for client in CLIENTS] + [*WITHOUT_TOKEN]
         requests += [tuple(route.split()) for client in CLIENTS for route in client.other_routes]
         requests += [("GET", "/recordings")]  # see test_recording_downloads.py
@@ -426,7 +426,7 @@ async def test_node_frees_the_abandoned_connections_and_sessions_of_every_client
             node.node.plane.administration.close_room(room, OPERATOR)
         await wait_until(lambda: not (table.sockets or table.half_open or table.followers[0].sockets))
         await wait_until(lambda: not table.followers[0].half_open)
-        await wait_until(lambda: not node.node._parts.doors._server._guard._tasks)
+        await wait_until(lambda: not node.node._parts.doors.server._guard._tasks)
 
 
 # --- TURN ---

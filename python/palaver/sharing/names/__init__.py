@@ -1,0 +1,1 @@
+"""Relay of messages by name, for clients of PeerJS and y-webrtc. No I/O."""
