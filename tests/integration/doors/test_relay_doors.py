@@ -11,6 +11,7 @@ from urllib.parse import urlencode
 import aiohttp
 import pytest
 from aiohttp import web
+from aiohttp.test_utils import TestServer
 from msgspec.structs import replace
 
 from harness.clients.entrances import TEXT, UPGRADE, frame, http_request, raw_connection
@@ -163,10 +164,10 @@ async def test_token_gives_its_identity_or_a_random_id_and_needs_full_grants():
         await door.peer(random_id(), token)
         assert "identity" in error_of((await door.claim("bob", token))[1])
         assert "token" in error_of((await door.claim("alice", token[:-4] + "AAAA"))[1])
-        for grant, need in ("can_publish", "canPublish"), ("can_publish_data", "canPublishData"):
-            limited = node.token("alice", "game", **{grant: False})
+        for need in "canSubscribe", "canPublishData", "canPublish":
+            limited = node.token("alice", "game", **{"canPublishData": True, need: False})
             assert error_of((await door.claim("alice", limited))[1]).endswith(need)
-        await door.subscriber("notes", path=f"/y-webrtc?token={node.token('alice', 'game', can_publish=False)}")
+        await door.subscriber("notes", path=f"/y-webrtc?token={limited}")
 
 
 async def test_ban_and_expiry_end_the_sockets_of_a_token():
@@ -184,14 +185,17 @@ async def test_ban_and_expiry_end_the_sockets_of_a_token():
         assert time.monotonic() - began < 15, "the first keepalive check is no deadline for a token"
 
 
-async def test_application_can_refuse_a_token(aiohttp_server):
+async def test_application_can_refuse_a_token():
     async def decide(request):
         return web.json_response({"admit": (await request.json())["identity"] == "alice", "reason": "not invited"})
 
     application = web.Application()
     application.router.add_post("/", decide)
-    ask = {"ask": str((await aiohttp_server(application)).make_url("/")), "ask_key": KEY_ID}
-    async with running_node(auth=ask) as node, doors(node.url) as door:
+    async with (
+        TestServer(application) as server,
+        running_node(auth={"ask": str(server.make_url("/")), "ask_key": KEY_ID}) as node,
+        doors(node.url) as door,
+    ):
         await door.peer("alice", node.token("alice", "game"))
         assert error_of((await door.claim("bob", node.token("bob", "game")))[1]) == "not invited"
 
@@ -285,11 +289,11 @@ async def test_clients_of_two_workers_find_each_other_and_peerjs_sockets_move_to
 
 async def test_ids_and_topics_outlive_the_node_that_owned_them(tmp_path):
     with process_cluster(tmp_path, "abc", "--set", f'anonymous.origins=["{PAGE}"]') as cluster:
-        async with doors(*(node.running.url for node in cluster.alive)) as (a, b, c):
+        async with doors(*(cluster.nodes[name].running.url for name in "abc")) as (a, b, c):
             early = [await exchange_at(a, b, number) for number in range(10)]
             lost = await c.peer("carol")
             cluster.nodes["c"].running.kill()
-            await lost.receive()
+            await lost.receive(TIMEOUT_SECONDS)
             carol = await b.peer("carol")
             for number, alice in enumerate(early):
                 await carol.send_json(offer(f"alice{number}"))

@@ -9,7 +9,7 @@ from typing import Final
 from palaver.auth.anonymous import SWITCHED_OFF, WRONG_ORIGIN, AddressBudget
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.joins import JoinAuthorizationRequest
-from palaver.rooms.rights import Claims, ClaimOverrides
+from palaver.rooms.rights import ClaimOverrides, Claims
 from palaver.signaling.admission import RequestBudget
 from palaver.signaling.plane import SignalingPlane
 from palaver.signaling.ports import JoinPolicy
@@ -50,7 +50,9 @@ class Caller:
 class RelayAccess:
     """Checks of a client at its handshake and while it stays. Each raises ProtocolError with the cause of a refusal."""
 
-    def __init__(self, plane: SignalingPlane, node: str, join_policy: JoinPolicy, lacks_app: Callable[[], bool]) -> None:
+    def __init__(
+        self, plane: SignalingPlane, node: str, join_policy: JoinPolicy, lacks_app: Callable[[], bool]
+    ) -> None:
         """`lacks_app` returns whether only other nodes of the cluster have the application that decides on joins."""
         self._plane, self._node, self._join_policy, self._lacks_app = plane, node, join_policy, lacks_app
 
@@ -71,7 +73,7 @@ class RelayAccess:
         _check_application(room)
         claims.grants.check_room(room)
         caller = Caller(address, room, TokenBudget(plane, plane.admission.new_budget(address, claims)), (), claims)
-        self.check_again(_charged(caller, plane.sessions.clock()))
+        self.check_again(_charged(caller, plane.sessions.now()))
         _check_grants(await self._ask_application(claims, room, address), carries_media=carries_media)
         return caller
 

@@ -69,7 +69,9 @@ class PeerJsSocket(RelaySocket):
     door = "peerjs"
     carries_media = True
 
-    def __init__(self, context: RelayContext, transport: asyncio.Transport, caller: Caller, id: str, token: str) -> None:
+    def __init__(
+        self, context: RelayContext, transport: asyncio.Transport, caller: Caller, id: str, token: str
+    ) -> None:
         super().__init__(context, transport, caller)
         self._peer_id = id
         secret = token if caller.claims is None else caller.claims.identity  # a renewed token takes its id again

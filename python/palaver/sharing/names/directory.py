@@ -123,7 +123,7 @@ class NameDirectory:
             self._post(holder.home, wire.NameProbe(holder.number))
 
     def _merge(self, name: str, claim: _Claim) -> None:
-        """Enter a claim that another owner has granted. Of two clients, the earlier one stays; of one client, the later socket."""
+        """Enter a claim that another owner has granted. The earlier of two clients stays, or the later socket of one."""
         holder = self._holders.get(name)
         if holder is None or (claim.since > holder.since) == _is_same_client(claim, holder):
             self._grant(name, claim)

@@ -1,12 +1,12 @@
 """Relay of WebSocket frames by name, within one process or across a cluster.
 
 A client *claims* a name for itself alone, or *subscribes* to one that many may share. Its node, the home, announces that to the
-name's owner by rendezvous hash, through which all messages for the name pass. Nothing is replicated: when the members change, each
-home announces its listeners to their new owners.
+name's owner by rendezvous hash, through which all messages for the name pass. Nothing is replicated: when the members change,
+each home announces its listeners to their new owners.
 
 Invariant: a name has at most one holder while the nodes reach each other. An owner decides only after every member has reported
-the owner's own view of the members. A home reports a new view after it has announced its listeners to their new owners, and before
-it withdraws them from the old ones. So an owner that decides knows every holder of its names.
+the owner's own view of the members. A home reports a new view after it has announced its listeners to their new owners, and
+before it withdraws them from the old ones. So an owner that decides knows every holder of its names.
 """
 
 from __future__ import annotations
