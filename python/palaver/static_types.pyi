@@ -287,6 +287,7 @@ class _Anonymous(TypedDict, total=False):
     messages_per_second: int | str
     message_bytes_per_second: int | str
     relayed_bytes_per_hour: int | str
+    allocations_per_address: int | str
 
 _Settings = TypedDict(
     "_Settings",
@@ -500,6 +501,7 @@ _Settings = TypedDict(
         "anonymous.messages_per_second": int | str,
         "anonymous.message_bytes_per_second": int | str,
         "anonymous.relayed_bytes_per_hour": int | str,
+        "anonymous.allocations_per_address": int | str,
     },
     total=False,
 )
@@ -695,4 +697,5 @@ _SettingName: TypeAlias = Literal[
     "anonymous.messages_per_second",
     "anonymous.message_bytes_per_second",
     "anonymous.relayed_bytes_per_hour",
+    "anonymous.allocations_per_address",
 ]

@@ -11,7 +11,7 @@ from palaver.rtc import IceServer
 Route = Literal["direct", "peer", "relayed"]
 """Kind of connection: to a media node, to another participant, or to a media node that could not be reached directly."""
 
-_BUILT_IN_USER: Final = re.compile(r"\d+:[0-9a-f]{8}:[0-9a-f]{24}:[0-9a-f]{24}")
+_BUILT_IN_USER: Final = re.compile(r"\d+:[0-9a-f]{8}(?:@[^:]+)?:[0-9a-f]{24}:[0-9a-f]{24}")
 """Pattern of a user name for a node's built-in TURN server."""
 
 

@@ -2003,13 +2003,16 @@ class SocketStream:
 
 @type_check_only
 class TurnStats(TypedDict):
-    """Counters of a TurnServer. The inner dicts always have all their keys."""
+    """Counters of a TurnServer. The inner dicts of counts always have all their keys."""
 
     allocations: dict[str, int]
     """Current allocations by transport: "udp", "tls" (any stream)."""
     allocated: dict[str, int]
     """Allocations ever made, by transport."""
     half_open: int
+    exhausted: dict[str, float]
+    """Seconds until the next hour of each address whose anonymous clients have used up their bytes. An IPv6 prefix appears as
+    its first address."""
     bindings: int
     """STUN Binding requests answered."""
     packets: dict[str, int]
@@ -2018,10 +2021,12 @@ class TurnStats(TypedDict):
     """Payload of the relayed packets in bytes, by direction."""
     drops: dict[str, int]
     """Dropped packets by reason: "malformed", "no_allocation", "no_permission", "unreachable" (not an engine or an allocation of
-    the room; normal during ICE), "bandwidth", "slow_reader", "socket", "reply_limit", "bad_signature" (from another server)."""
+    the room; normal during ICE), "bandwidth", "slow_reader", "socket", "reply_limit", "bad_signature" (from another server),
+    "anonymous_bytes"."""
     refusals: dict[str, int]
     """Refused requests and streams by reason: "credentials", "expired", "revoked", "participant_limit", "address_limit",
-    "total_limit", "peer_limit", "draining", "bad_request", "half_open_limit", "half_open_timeout"."""
+    "total_limit", "peer_limit", "draining", "bad_request", "half_open_limit", "half_open_timeout", "anonymous_bytes",
+    "anonymous_allocations", "anonymous_share"."""
     busy_seconds: float
     """CPU time of the thread. Its rate is the load, from 0 to 1."""
 
@@ -2035,7 +2040,8 @@ class TurnServer:
     A user name is ``expiry:key:room:participant``: the Unix time in whole seconds until which it can allocate, the id of a key,
     and two opaque texts, such as a hash of the room's id and a participant's id. Only ``participant`` may contain a colon, and
     the whole has at most 256 bytes. The password is ``base64(HMAC-SHA1(key, user name))``. An allocation outlives both its
-    expiry and its key.
+    expiry and its key. An anonymous client has ``key@address`` in place of ``key``, with hyphens for the colons of its IP
+    address; see ``set_anonymous_limits``.
 
     Addresses are tuples of an IP address and a port. All methods return at once, and take effect before the next packet is
     handled. Except for ``close``, they raise StoppedError after ``close``, in a forked child, and if the thread has failed.
@@ -2071,6 +2077,13 @@ class TurnServer:
 
         A stream is half-open until its Allocate request has succeeded. Beyond ``half_open``, a new stream replaces the oldest
         one.
+        """
+
+    def set_anonymous_limits(self, *, allocations: int, bytes_per_hour: int, ipv6_prefix: int) -> None:
+        """Replace the limits for the anonymous clients of one address. The defaults are 1000, 1 GiB and 64.
+
+        The source address counts, or with ``is_proxy`` the address in the user name. Packets count in both directions, each
+        with 32 bytes for its headers. Anonymous clients reach no engine, and get at most half of all allocations.
         """
 
     def set_keys(self, keys: Mapping[str, bytes], own: str) -> None:

@@ -18,6 +18,7 @@ from palaver.admin.operation import Operation
 from palaver.admin.requests import AdminRequest
 from palaver.doors.entrance import Entrance, HttpEntrance, HttpError
 from palaver.doors.guard import AdmittedHttpRequest, EntranceGuard
+from palaver.doors.ice_servers import BuiltInTurn, ice_server_entrances
 from palaver.doors.media_session_table import AskOwner, MediaSessionTable
 from palaver.doors.requests import RequestHead, bearer_of, error_of
 from palaver.doors.server import AdapterHttpServer
@@ -59,6 +60,7 @@ class ProtocolAdapters:
         ask_node: Callable[[str, bytes], Awaitable[AdminResponse | None]] | None,
         administer: Callable[[AdminRequest], Awaitable[AdminResponse]],
         create_agent_token: Callable[..., str],
+        turn: BuiltInTurn,
         engine_refusal: EngineRefusal = lambda clients: None,
         ask_owner: AskOwner | None = None,
         open_recording: Callable[[str, str, str], Awaitable[BufferedReader]] | None = None,
@@ -72,6 +74,7 @@ class ProtocolAdapters:
         """
         self.entrances: list[Entrance] = [_recordings_entrance(administer, open_recording)] if open_recording else []
         """All entrances of the enabled doors."""
+        self.entrances += ice_server_entrances(plane, turn)
         self.operations: tuple[Operation, ...] = ()
         """Internal admin operations that other nodes of the cluster call on this node."""
         stream_keys: StreamKeys | None = None

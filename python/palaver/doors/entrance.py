@@ -38,6 +38,8 @@ class Entrance:
     """Function that returns the unverified token of a request, or an empty string."""
     statuses: Mapping[str, int] = field(default_factory=lambda: HTTP_STATUS)
     """HTTP status for each error code of a ProtocolError."""
+    admits_anonymous: bool = False
+    """Whether a request without a token from one of anonymous.origins needs no entry in gateway.origins."""
     needs_capacity: bool = False
     """Whether a node that is full or draining refuses the request."""
     is_newcomer: Callable[[RequestHead], bool] = lambda head: False

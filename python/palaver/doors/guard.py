@@ -155,7 +155,7 @@ class EntranceGuard:
     async def _admit(self, entrance: Entrance, head: RequestHead) -> _Caller:
         gateway, headers = self.gateway, head.headers
         address = gateway.client_address(head.peer, headers.all("x-forwarded-for"))
-        if self._checks_origins:
+        if self._checks_origins and not self._is_anonymous(entrance, head):
             self.refuse_if(origin_refusal(headers, headers.all("origin"), gateway.policy), head, address)
         if entrance.needs_capacity:
             self.refuse_if(gateway.capacity_refusal(address), head, address)
@@ -166,6 +166,10 @@ class EntranceGuard:
         budget = self.plane.admission.new_budget(address, claims)
         self.plane.admission.charge_request(budget, 0, gateway.table.clock())
         return _Caller(address, token, claims, budget)
+
+    def _is_anonymous(self, entrance: Entrance, head: RequestHead) -> bool:
+        is_candidate = entrance.admits_anonymous and not entrance.token_of(head)
+        return is_candidate and self.plane.anonymous.allows_origin(head.headers.all("origin"))
 
     def refuse_if(self, refusal: HttpRefusal | None, head: RequestHead, address: str) -> None:
         """Raise HttpError for a refusal by one of the gateway's rules, and report it as the gateway does. Ignore None."""

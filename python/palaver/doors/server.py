@@ -46,7 +46,7 @@ class AdapterHttpServer:
         app = web.Application()
         for entrance in entrances:
             for method, path in entrance.routes:
-                self._paths.add(re.findall(rb"^/\w+", path.encode())[0])
+                self._paths.add(re.findall(rb"^/[\w-]+", path.encode())[0])
                 if isinstance(entrance, SocketEntrance):
                     self._socket_entrances[path.encode()] = entrance
                 elif isinstance(entrance, HttpEntrance):  # `add_routes` would serve HEAD wherever GET is allowed

@@ -55,13 +55,30 @@ class TurnDriver:
         self._update()
 
     def _find_ice_server(self, room: str, identity: str, client: object) -> IceServer | None:
+        service = self._current_service()
+        return None if service is None else service.ice_server(room, identity, client)
+
+    def ice_servers_without_room(self, identity: str, token_room: str, host: str, address: str) -> list[IceServer]:
+        """Return the STUN and the TURN server for a client outside rooms, if there are any."""
+        service = self._current_service()
+        if service is None or (server := service.ice_server_without_room(identity, token_room, host, address)) is None:
+            return []
+        return [IceServer(urls), server] if (urls := _stun_urls(server.urls)) else [server]
+
+    def seconds_without_relay(self, address: str) -> float | None:
+        server = None if self._service is None else self._service.server
+        return None if server is None else server.seconds_without_relay(address)
+
+    def _current_service(self) -> TurnService | None:
+        if self._is_closed:
+            return None
         if (
             self._rooms is not None
             and self._rooms.has_started
             and self._rooms.router.roster.eligible is not self._inputs[-1]
         ):
             self._update_service()  # a member has come or gone since the last tick
-        return None if self._service is None else self._service.ice_server(room, identity, client)
+        return self._service
 
     def _accept_keys(self) -> None:
         """Accept the members' keys without waiting for a tick, because a client may already have credentials of a member."""
@@ -146,8 +163,7 @@ class TurnDriver:
 
     def stun_urls(self, host: str) -> list[str]:
         """Return the STUN URLs for a client that has connected to `host`, and has no credentials yet."""
-        urls = [] if self._service is None else self._service.urls_for(host)
-        return [f"stun:{url.removeprefix('turn:').partition('?')[0]}" for url in urls if url.startswith("turn:")]
+        return [] if self._service is None else _stun_urls(self._service.urls_for(host))
 
     def own_ice_servers(self, host: str, identity: str) -> list[IceServer]:
         """Return this node's server as a client of `host` gets it, with credentials that belong to no room. Empty without one."""
@@ -162,6 +178,10 @@ class TurnDriver:
         self._node.plane.streams.turn_server = None
         if self._service is not None:
             await self._service.close()
+
+
+def _stun_urls(turn_urls: list[str]) -> list[str]:
+    return [f"stun:{url.removeprefix('turn:').partition('?')[0]}" for url in turn_urls if url.startswith("turn:")]
 
 
 def _gossip_hosts(cluster: Membership) -> dict[str, str]:

@@ -354,6 +354,7 @@ class NodeComponents(NodeParts):
             create_agent_token=lambda identity, room, **grants: mint_for_room(
                 live.auth, identity, room, time.time(), agent=True, **grants
             ),
+            turn=self.turn,
             engine_refusal=self.engine_switch.refusal,
             ask_owner=nodes.ask_owner if nodes else None,
             open_recording=self.finished_recordings.open_file,

@@ -38,6 +38,7 @@ Workers = Annotated[int, Meta(ge=1, le=MAX_WORKERS)]
 MAX_MEDIA_THREADS: Final = 64
 MediaThreads = Annotated[int, Meta(ge=0, le=MAX_MEDIA_THREADS)]
 Bytes = Annotated[int, Meta(ge=1, le=1 << 30)]
+Volume = Annotated[int, Meta(ge=1, le=1 << 50)]
 BitRate = Annotated[int, Meta(ge=0, le=10**13)]
 Share = Annotated[float, Meta(ge=0, le=1)]
 AskSeconds = Annotated[float, Meta(gt=0, le=60)]
@@ -276,9 +277,13 @@ class AnonymousSettings(Struct, frozen=True, forbid_unknown_fields=True):
     message_bytes_per_second: Annotated[
         Bytes, "Sustained size of the messages from one address. A burst may have that of twenty seconds."
     ] = 1024 * 1024
-    relayed_bytes_per_hour: Annotated[Bytes, "Maximum bytes that the built-in TURN server relays for one address."] = (
-        1 << 30
-    )
+    relayed_bytes_per_hour: Annotated[
+        Volume, "Maximum bytes that the built-in TURN server relays from and to one address."
+    ] = 1 << 30
+    allocations_per_address: Annotated[
+        Count,
+        "Maximum TURN allocations from one address. A browser needs one for each peer, URL and network interface.",
+    ] = 1000
 
 
 class LimitSettings(Struct, frozen=True, forbid_unknown_fields=True):

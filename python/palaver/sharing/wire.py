@@ -175,6 +175,8 @@ class TurnStatus(Struct, frozen=True, array_like=True):
     has_port: bool
     """Whether this process has the UDP port. Otherwise another worker passes packets on."""
     is_draining: bool
+    serves_anonymous: bool = False
+    """Whether the server accepts the credentials of anonymous clients. One of release 0.8 does not."""
 
 
 class TurnRevocation(Struct, frozen=True, array_like=True):

@@ -65,9 +65,12 @@ def ice_servers(settings: MediaSettings, identity: str, now: float) -> list[IceS
     """Return the ICE servers with the fixed TURN user, or with time-limited credentials as coturn's use-auth-secret expects.
 
     A time-limited username is expiry:name, and the password base64(HMAC-SHA1(secret, username)), see
-    draft-uberti-behave-turn-rest-00. `now` is in seconds since the Unix epoch.
+    draft-uberti-behave-turn-rest-00. `now` is in seconds since the Unix epoch. An anonymous client gets no credentials, because
+    a node cannot limit its bytes at an external server.
     """
     servers = list(_servers_without_credentials(settings.ice_servers))
+    if is_anonymous(identity):
+        return servers
     if settings.turn_servers and settings.turn_secret:
         username = f"{int(now + settings.turn_ttl_seconds)}:{turn_name(identity)}"
         digest = hmac.new(settings.turn_secret.encode(), username.encode(), hashlib.sha1).digest()

@@ -68,14 +68,20 @@ class TurnCredentials:
             del self.accepted[next(other for other in self.accepted if other != self._key_id)]
         return True
 
-    def issue(self, room: str, identity: str, now: float, seconds: float) -> tuple[str, str]:
-        """Return a user name and password for one participant of one room, which can allocate for `seconds`."""
+    def issue(
+        self, room: str, identity: str, now: float, seconds: float, anonymous_address: str | None = None
+    ) -> tuple[str, str]:
+        """Return a user name and password for one participant of one room, which can allocate for `seconds`.
+
+        With the IP address of an anonymous client, TURN servers apply the limits of such clients.
+        """
         assert self.key is not None, "URLs come with the key of their server"
         room, identity = digest_name(room), digest_name(identity)
         # A participant who may return after a kick needs a later expiry than the revoked one.
         expiry = max(int(now + seconds), self._revoked_until(room, identity) + 1)
         self._latest_expiry = max(self._latest_expiry, expiry)
-        username = f"{expiry}:{self._key_id}:{room}:{identity}"
+        mark = "" if anonymous_address is None else f"@{anonymous_address.replace(':', '-')}"
+        username = f"{expiry}:{self._key_id}{mark}:{room}:{identity}"
         return username, base64.b64encode(hmac.digest(self.key.secret, username.encode(), "sha1")).decode()
 
     def revoke(self, room: str, identity: str | None, now: float, seconds: float) -> TurnRevocation:

@@ -20,6 +20,7 @@ from palaver.native import TurnServer
 from palaver.net.acceptor import open_transport
 from palaver.net.listening import explain_datagram_error, open_datagram_sockets
 from palaver.settings import Settings
+from palaver.settings.addresses import limit_key
 from palaver.sharing.wire import TurnRevocation
 from palaver.turn.addresses import Address
 
@@ -45,8 +46,14 @@ REFUSAL_ADVICE: Final = {
         "too many TURN connections have not authenticated (gateway.max_half_open, and for one address "
         "gateway.max_half_open_per_address)"
     ),
+    "anonymous_allocations": "one address has as many allocations as anonymous.allocations_per_address",
+    "anonymous_share": (
+        "anonymous clients have their half of the TURN server: add nodes, or raise gateway.max_connections and the limit of "
+        "file descriptors"
+    ),
 }
 """Advice for the operator, by the reason of a refusal. Others need no action, such as the guessed passwords of scanners."""
+BYTES_ADVICE: Final = "an address has reached anonymous.relayed_bytes_per_hour"
 
 
 def limits_of(settings: Settings) -> dict[str, float]:
@@ -77,6 +84,9 @@ class LocalTurnServer:
         self._sockets: list[socket.socket] = []
         self._applied: dict[str, object] = {}
         """Arguments of the latest call of each setter, by its name."""
+        self._ipv6_prefix = settings.gateway.ipv6_prefix
+        self._exhausted: dict[str, float] = {}
+        """Seconds until each address that has reached anonymous.relayed_bytes_per_hour gets new bytes, by `limit_key`."""
         try:
             if has_port:
                 self._sockets = open_datagram_sockets(settings.media.addresses, settings.turn.port)
@@ -106,6 +116,13 @@ class LocalTurnServer:
     def configure(self, settings: Settings, *, is_accepting: bool) -> None:
         limits = limits_of(settings)
         self._apply("limits", limits, lambda: self._native.set_limits(**limits))  # type: ignore[arg-type]
+        self._ipv6_prefix = settings.gateway.ipv6_prefix
+        anonymous = {
+            "allocations": settings.anonymous.allocations_per_address,
+            "bytes_per_hour": settings.anonymous.relayed_bytes_per_hour,
+            "ipv6_prefix": self._ipv6_prefix,
+        }
+        self._apply("anonymous", anonymous, lambda: self._native.set_anonymous_limits(**anonymous))
         self._apply("accepting", is_accepting, lambda: self._native.set_accepting(is_accepting))
 
     def set_keys(self, keys: Mapping[str, bytes], own: str) -> None:
@@ -146,7 +163,15 @@ class LocalTurnServer:
         for reason, advice in REFUSAL_ADVICE.items():
             if self.stats["refusals"][reason] > before["refusals"][reason]:
                 self._table.refusal_log.warn("TURN", advice, "", TURN_REFUSED)
+        exhausted = {limit_key(ip, self._ipv6_prefix): seconds for ip, seconds in self.stats["exhausted"].items()}
+        for address in exhausted.keys() - self._exhausted.keys():
+            self._table.refusal_log.warn("TURN bytes", BYTES_ADVICE, address, TURN_REFUSED)
+        self._exhausted = exhausted
         return True
+
+    def seconds_without_relay(self, address: str) -> float | None:
+        """Return how long the anonymous clients of an address must wait for new bytes, or None, as of the latest `sample`."""
+        return self._exhausted.get(limit_key(address, self._ipv6_prefix))
 
     def accept(self, transport: asyncio.Transport, peer: str, received: bytes, is_proxy: bool) -> None:
         """Take over a connection of the gateway that has begun with a STUN message. Raises OSError."""

@@ -26,12 +26,14 @@ from msgspec import Struct
 
 from palaver.errors import SettingsError
 from palaver.gateway import ClientGateway
+from palaver.gateway.policy import normal_address
 from palaver.links.port import NodeIncarnation
 from palaver.protocol.types import IceServer
 from palaver.records.record_kinds import TURN_REVOCATION_KIND
 from palaver.records.replicated_store import ReplicatedEntryStore, VersionedEntry
 from palaver.rooms.observer import LeaveReason
 from palaver.rooms.participant import Participant
+from palaver.rooms.rights import is_anonymous
 from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings
@@ -64,6 +66,8 @@ MAX_FORMER_ADDRESSES: Final = 64
 MAX_DEPARTED: Final = 16_384
 """Number of identities whose recent rooms are remembered after they have left, for a later ban."""
 MAX_ROOMS_OF_DEPARTED: Final = 8
+NO_ROOM: Final = ""
+"""Room in the credentials of all clients that are in none, so that any two of them can reach each other."""
 
 
 class ClusterNode(NamedTuple):
@@ -123,6 +127,8 @@ class TurnService:
         self._saved_revocations: list[TurnRevocation] = []
         self._departed: OrderedDict[str, tuple[str, ...]] = OrderedDict()
         """Rooms that each identity has left with valid credentials, oldest departure first."""
+        self._roomless: OrderedDict[str, tuple[str, ...]] = OrderedDict()
+        """Rooms in the tokens with which each identity has got credentials for NO_ROOM, oldest request first."""
         self._saving: asyncio.Future[None] | None = None
         self._is_saved = True
         directory = live.tree.node.state_dir
@@ -152,20 +158,30 @@ class TurnService:
         """Return the TURN server for a participant with this connection, or None if the client could reach none."""
         home = self._members.get(client.home) if isinstance(client, RemoteClient) else None
         host: str = getattr(client, "host", "")
-        urls = self.urls_for(host, home)
-        return self.sign(urls, room, identity) if urls else None
+        urls = self.urls_for(host, home, for_anonymous=is_anonymous(identity))
+        return self.sign(urls, room, identity, getattr(client, "address", "")) if urls else None
 
-    def sign(self, urls: list[str], room: str, identity: str) -> IceServer:
-        return IceServer(urls, *self._credentials.issue(room, identity, time.time(), self._live.media.turn_ttl_seconds))
+    def ice_server_without_room(self, identity: str, token_room: str, host: str, address: str) -> IceServer | None:
+        """Return the TURN server for a client outside rooms, or None. `token_room` is the room that its token names, if any."""
+        if not (urls := self.urls_for(host, for_anonymous=is_anonymous(identity))):
+            return None
+        _remember(self._roomless, identity, token_room)
+        return self.sign(urls, NO_ROOM, _roomless_name(identity, token_room), address)
 
-    def urls_for(self, host: str, home: ClusterNode | None = None) -> list[str]:
+    def sign(self, urls: list[str], room: str, identity: str, address: str = "") -> IceServer:
+        """Return a server with fresh credentials. Those of an anonymous identity contain its IP `address`, if it has one."""
+        mark = (normal_address(address) or "::") if is_anonymous(identity) else None
+        seconds = self._live.media.turn_ttl_seconds
+        return IceServer(urls, *self._credentials.issue(room, identity, time.time(), seconds, mark))
+
+    def urls_for(self, host: str, home: ClusterNode | None = None, *, for_anonymous: bool = False) -> list[str]:
         """Return the URLs for a client that has connected to `host` at its `home`, by default this node.
 
         The home's server is preferred, because the client has reached its machine. Each URL costs an allocation for each of the
         client's connections, so only one server is named.
         """
         turn = self.status if home is None else home.status.turn
-        if (turn is None or turn.is_draining) and (other := self._find_substitute(host, home)):
+        if (turn is None or turn.is_draining) and (other := self._find_substitute(host, home, for_anonymous)):
             return other
         return [] if turn is None else _fill_in(turn.urls, host)
 
@@ -176,7 +192,7 @@ class TurnService:
         udp_host = turn.addresses[0].rpartition(":")[0] if turn.addresses else host
         return [url.replace(CLIENT_HOST, udp_host if url.startswith("turn:") else host) for url in turn.urls]
 
-    def _find_substitute(self, host: str, home: ClusterNode | None) -> list[str]:
+    def _find_substitute(self, host: str, home: ClusterNode | None, for_anonymous: bool) -> list[str]:
         """Return the URLs of a server that does not drain, preferably in the home's region, or none."""
         region = self._live.tree.node.region if home is None else home.status.region
         servers = [(node.status.turn, node.status.region, node.status.load) for node in self._members.values()]
@@ -184,7 +200,7 @@ class TurnService:
         servers.sort(key=lambda server: ((server[1] or "local") != (region or "local"), server[2]))
         is_one_machine = all(node.is_on_this_host for node in self._members.values())
         for turn, *_ in servers:
-            if turn is None or turn.is_draining:
+            if turn is None or turn.is_draining or (for_anonymous and not turn.serves_anonymous):
                 continue
             if is_one_machine:
                 urls = _fill_in(turn.urls, host)
@@ -203,13 +219,16 @@ class TurnService:
         if reason == "kicked" or (has_expired_token and reason in ("left", "timeout")):
             self._revoke(room.id, participant.identity)
         else:
-            others = (id for id in self._departed.pop(participant.identity, ()) if id != room.id)
-            self._departed[participant.identity] = (room.id, *others)[:MAX_ROOMS_OF_DEPARTED]
-            if len(self._departed) > MAX_DEPARTED:
-                self._departed.popitem(last=False)
+            _remember(self._departed, participant.identity, room.id)
 
     def _on_ban(self, identity: str, scope: str) -> None:
-        """Revoke the credentials for the rooms in `scope` that an identity has left. A client can keep its allocations."""
+        """Revoke the credentials for the rooms in `scope` that an identity has left, or has not entered with its token.
+
+        A client can keep its allocations after it has left.
+        """
+        for id in self._roomless.get(identity, ()):
+            if scope in ("", id):
+                self._revoke(NO_ROOM, _roomless_name(identity, id))
         for id in self._departed.get(identity, ()):
             room = self._sessions.rooms.get(id)
             if scope in ("", id) and (room is None or identity not in room.peer_of):
@@ -258,7 +277,14 @@ class TurnService:
         self._update_udp(public)
         urls = (*self._udp[0], *tls_urls(self._live.tree, self._gateway.address[1]))
         self.status = TurnStatus(
-            server.id, self._credentials.key, urls, self._udp[1], server.local_address, bool(self._bound), is_draining
+            server.id,
+            self._credentials.key,
+            urls,
+            self._udp[1],
+            server.local_address,
+            bool(self._bound),
+            is_draining,
+            serves_anonymous=True,
         )
 
     def _update_udp(self, public: Sequence[str]) -> None:
@@ -362,6 +388,21 @@ class TurnService:
                 log.warning("the key of the TURN server will be lost at a restart: %s", failure)
                 self._file = None
             return None
+
+
+def _remember(rooms: OrderedDict[str, tuple[str, ...]], identity: str, room: str) -> None:
+    """Add a room to those of an identity, within MAX_ROOMS_OF_DEPARTED and MAX_DEPARTED."""
+    if is_anonymous(identity):  # anybody can make so many that they would displace the identities of tokens
+        return
+    others = (id for id in rooms.pop(identity, ()) if id != room)
+    rooms[identity] = (room, *others)[:MAX_ROOMS_OF_DEPARTED]
+    if len(rooms) > MAX_DEPARTED:
+        rooms.popitem(last=False)
+
+
+def _roomless_name(identity: str, token_room: str) -> str:
+    """Return the participant in credentials for NO_ROOM. A ban from one room thus spares the tokens for other rooms."""
+    return f"{identity}\0{token_room}"
 
 
 def _write_state(file: Path, state: _SavedState) -> None:

@@ -4,7 +4,7 @@ use std::mem::ManuallyDrop;
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::{BorrowedFd, RawFd};
 
-use palaver_turn::{DropReason, Limits, Refusal, Server, Stats};
+use palaver_turn::{AnonymousLimits, DropReason, Limits, Refusal, Server, Stats};
 use palaver_turn_driver::{Cipher, Driver, HalfOpenLimits, Report, Stopped};
 use pyo3::prelude::*;
 use pyo3::types::{IntoPyDict, PyDict, PyMapping};
@@ -116,12 +116,24 @@ impl TurnServer {
         self.call(py, |driver| driver.set_half_open_limits(limits))
     }
 
+    #[pyo3(signature = (*, allocations, bytes_per_hour, ipv6_prefix))]
+    fn set_anonymous_limits(
+        &self,
+        py: Python<'_>,
+        allocations: usize,
+        bytes_per_hour: u64,
+        ipv6_prefix: u8,
+    ) -> PyResult<()> {
+        let limits = AnonymousLimits { allocations, bytes_per_hour, ipv6_prefix };
+        self.configure(py, move |server| server.set_anonymous_limits(limits))
+    }
+
     fn set_keys(&self, keys: &Bound<'_, PyMapping>, own: String) -> PyResult<()> {
         let items: Vec<(String, Vec<u8>)> = keys.items()?.extract()?;
         if !items.iter().any(|(id, _)| *id == own) {
             return Err(ArgumentError::new_err(format!("no key has the id {own:?}")));
-        } else if let Some((id, _)) = items.iter().find(|(id, _)| id.contains(':')) {
-            return Err(ArgumentError::new_err(format!("the id of a key must have no colon, but {id:?} has one")));
+        } else if let Some((id, _)) = items.iter().find(|(id, _)| id.contains([':', '@'])) {
+            return Err(ArgumentError::new_err(format!("the id of a key must have no colon or @, but {id:?} has one")));
         }
         self.configure(keys.py(), move |server| server.set_keys(items, &own))
     }
@@ -169,7 +181,7 @@ impl TurnServer {
     }
 
     fn stats<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyDict>> {
-        let Report { stats, half_open, busy } = self.call(py, Driver::report)?;
+        let Report { stats, half_open, exhausted, busy } = self.call(py, Driver::report)?;
         let result = PyDict::new(py);
         for (name, labels, counts) in [
             ("allocations", Stats::TRANSPORTS, &stats.allocations[..]),
@@ -182,6 +194,8 @@ impl TurnServer {
             result.set_item(name, labels.iter().zip(counts).into_py_dict(py)?)?;
         }
         result.set_item("half_open", half_open)?;
+        let exhausted = exhausted.iter().map(|(address, seconds)| (address.to_string(), seconds));
+        result.set_item("exhausted", exhausted.into_py_dict(py)?)?;
         result.set_item("bindings", stats.bindings)?;
         result.set_item("busy_seconds", busy.as_secs_f64())?;
         Ok(result)

@@ -1,7 +1,7 @@
 //! Handle by which other threads control the server's thread.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::os::fd::BorrowedFd;
 use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, sync_channel};
@@ -32,6 +32,8 @@ pub struct Report {
     pub stats: Stats,
     /// Number of streams without an allocation.
     pub half_open: usize,
+    /// Result of `Server::exhausted_addresses`.
+    pub exhausted: Vec<(IpAddr, f64)>,
     /// CPU time of the thread.
     pub busy: Duration,
 }
@@ -105,7 +107,8 @@ impl Driver {
             reactor.flush();
             let busy = clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default();
             let (stats, half_open) = (reactor.server.stats.clone(), reactor.streams.half_open_count());
-            let _ = sender.send(Report { stats, half_open, busy });
+            let exhausted = reactor.server.exhausted_addresses(reactor.now);
+            let _ = sender.send(Report { stats, half_open, exhausted, busy });
         })?;
         receiver.recv().map_err(|_| Stopped)
     }

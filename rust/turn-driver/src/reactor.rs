@@ -90,7 +90,7 @@ pub(crate) struct Reactor {
     engine_sockets: EngineSockets,
     scratch: Vec<u8>,
     started: Instant,
-    now: Now,
+    pub(crate) now: Now,
     is_stopping: bool,
 }
 

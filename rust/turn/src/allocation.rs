@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use turn_types::stun::message::TransactionId;
 
-use crate::addresses::Client;
+use crate::addresses::{Client, RelayedAddress};
 use crate::credentials::User;
 
 /// Maximum number of permissions, and of channels, of one allocation. A browser needs one for each candidate of its one peer.
@@ -36,6 +36,27 @@ struct Channel {
     expiry: f64,
 }
 
+/// State that only the allocation of an anonymous client has.
+pub(crate) struct Anonymous {
+    /// Key of the client's address in `Quotas`.
+    pub(crate) quota: IpAddr,
+    /// Allocations that this one has sent to, the oldest first. Only they may send to it, as through a port-restricted NAT. A permission
+    /// covers all allocations of a server, so any stranger could otherwise use up the client's bytes.
+    pub(crate) peers: Vec<RelayedAddress>,
+}
+
+impl Anonymous {
+    /// Accept the packets of a peer from now on. Beyond `MAX_PEERS`, the oldest peer loses its place until it is added again.
+    pub(crate) fn add_peer(&mut self, peer: RelayedAddress) {
+        if !self.peers.contains(&peer) {
+            if self.peers.len() == MAX_PEERS {
+                self.peers.remove(0);
+            }
+            self.peers.push(peer);
+        }
+    }
+}
+
 /// State of one allocation.
 ///
 /// An expired permission or channel works until its place is needed. Some clients refresh too late (aioice renews a permission only with
@@ -51,6 +72,7 @@ pub(crate) struct Allocation {
     pub(crate) expiry: f64,
     /// State of the bandwidth limit.
     pub(crate) bandwidth_due: f64,
+    pub(crate) anonymous: Option<Box<Anonymous>>,
     /// Permitted addresses with their expiry.
     permissions: Vec<(IpAddr, f64)>,
     channels: Vec<Channel>,
@@ -59,8 +81,19 @@ pub(crate) struct Allocation {
 impl Allocation {
     /// Create an allocation that has expired until the caller sets `expiry`.
     pub(crate) fn new(id: AllocationId, client: Client, user: User, is_ipv6: bool, transaction: TransactionId) -> Self {
-        let (permissions, channels) = (Vec::new(), Vec::new());
-        Self { id, client, user, is_ipv6, transaction, expiry: 0.0, bandwidth_due: 0.0, permissions, channels }
+        let (anonymous, permissions, channels) = (None, Vec::new(), Vec::new());
+        Self {
+            id,
+            client,
+            user,
+            is_ipv6,
+            transaction,
+            expiry: 0.0,
+            bandwidth_due: 0.0,
+            anonymous,
+            permissions,
+            channels,
+        }
     }
 
     pub(crate) fn is_permitted(&self, peer: IpAddr) -> bool {

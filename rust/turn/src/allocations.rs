@@ -21,7 +21,7 @@ const PORT_COUNT: u16 = u16::MAX - FIRST_PORT + 1;
 pub struct Limits {
     /// Limit for the server.
     pub total: usize,
-    /// Limit for one IPv4 address or IPv6 /64.
+    /// Limit for one IPv4 address or IPv6 /64, without its anonymous clients.
     pub per_address: usize,
     /// Limit for one participant of one room.
     pub per_participant: usize,
@@ -74,6 +74,11 @@ pub(crate) enum PortRequest {
     Reserved(u16),
 }
 
+/// Return the address that an allocation counts for in `Limits::per_address`. Anonymous clients must not displace their neighbours.
+fn counted_host(client: &Client, user: &User) -> Option<IpAddr> {
+    client.host().filter(|_| user.anonymous_address.is_none())
+}
+
 /// Allocations by relayed port and by client.
 #[derive(Default)]
 pub(crate) struct Allocations {
@@ -114,16 +119,17 @@ impl Allocations {
         is_ipv6: bool,
         transaction: TransactionId,
     ) -> Result<&mut Allocation, Refusal> {
+        let host = counted_host(&client, &user);
         if self.per_participant.get(&user.participant) >= self.limits.per_participant {
             return Err(Refusal::ParticipantLimit);
-        } else if client.host().is_some_and(|host| self.per_address.get(&host) >= self.limits.per_address) {
+        } else if host.is_some_and(|host| self.per_address.get(&host) >= self.limits.per_address) {
             return Err(Refusal::AddressLimit);
         } else if self.by_port.len() >= self.limits.total {
             return Err(Refusal::TotalLimit);
         }
         let port = self.choose_port(port, &user).ok_or(Refusal::TotalLimit)?;
         self.per_participant.increment(user.participant);
-        if let Some(host) = client.host() {
+        if let Some(host) = host {
             self.per_address.increment(host);
         }
         self.ports.insert(client, port);
@@ -135,7 +141,7 @@ impl Allocations {
     pub(crate) fn remove(&mut self, client: &Client) -> Option<Allocation> {
         let allocation = self.by_port.remove(&self.ports.remove(client)?)?;
         self.per_participant.decrement(allocation.user.participant);
-        if let Some(host) = client.host() {
+        if let Some(host) = counted_host(client, &allocation.user) {
             self.per_address.decrement(host);
         }
         Some(allocation)

@@ -1,6 +1,7 @@
 //! Time-limited credentials, the keys that sign them, nonces and revocations.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 
 use base64ct::{Base64, Base64UrlUnpadded, Encoding};
 use foldhash::HashMap;
@@ -29,6 +30,9 @@ pub(crate) fn digest_of(room: &str, participant: Option<&str>) -> Digest {
 }
 
 /// Holder of the credentials with the user name `expiry:key:room:participant`.
+///
+/// An anonymous client has `key@address` in place of `key`, with hyphens for the colons of the address. A server that does not know this
+/// form finds no such key, so it never serves the client without its limits.
 #[derive(Clone)]
 pub(crate) struct User {
     pub(crate) name: String,
@@ -36,6 +40,8 @@ pub(crate) struct User {
     pub(crate) expiry: u64,
     pub(crate) room: Digest,
     pub(crate) participant: Digest,
+    /// Address to which the credentials of an anonymous client were issued; None for other clients.
+    pub(crate) anonymous_address: Option<IpAddr>,
     /// Key of MESSAGE-INTEGRITY (RFC 8489 § 9.2.2).
     pub(crate) key: IntegrityKey,
 }
@@ -52,8 +58,12 @@ impl Keys {
             return None;
         }
         let mut fields = name.splitn(4, ':');
-        let (expiry, secret) = (fields.next()?.parse().ok()?, self.0.get(fields.next()?)?);
-        let (room, participant) = (fields.next()?, fields.next()?);
+        let (expiry, key) = (fields.next()?.parse().ok()?, fields.next()?);
+        let (key, anonymous_address) = match key.split_once('@') {
+            Some((key, address)) => (key, Some(address.replace('-', ":").parse().ok()?)),
+            None => (key, None),
+        };
+        let (secret, room, participant) = (self.0.get(key)?, fields.next()?, fields.next()?);
         let signature = Hmac::<Sha1>::new_from_slice(secret).ok()?.chain_update(name).finalize().into_bytes();
         let credentials = LongTermKeyCredentials::new(name.into(), Base64::encode_string(&signature), REALM.into());
         Some(User {
@@ -61,6 +71,7 @@ impl Keys {
             expiry,
             room: digest_of(room, None),
             participant: digest_of(room, Some(participant)),
+            anonymous_address,
             key: credentials.make_key(IntegrityAlgorithm::Sha1),
         })
     }

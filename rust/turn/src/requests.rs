@@ -1,6 +1,6 @@
 //! Answers to the requests of clients: Binding, Allocate, Refresh, CreatePermission and ChannelBind.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
 
 use turn_types::AddressFamily;
@@ -17,7 +17,7 @@ use turn_types::stun::message::{BINDING, IntegrityAlgorithm, Message, MessageWri
 use turn_types::stun::prelude::{Attribute, MessageWrite, MessageWriteExt};
 
 use crate::addresses::{Client, RelayedAddress};
-use crate::allocation::{Allocation, PeerError};
+use crate::allocation::{Allocation, Anonymous, PeerError};
 use crate::allocations::PortRequest;
 use crate::credentials::{REALM, User};
 use crate::outbox::{Destination, Event};
@@ -57,7 +57,10 @@ impl From<Refusal> for Failure {
         let code = match reason {
             Refusal::Credentials | Refusal::Expired => ErrorCode::UNAUTHORIZED,
             Refusal::Revoked => ErrorCode::FORBIDDEN,
-            Refusal::ParticipantLimit | Refusal::AddressLimit => ErrorCode::ALLOCATION_QUOTA_REACHED,
+            Refusal::ParticipantLimit
+            | Refusal::AddressLimit
+            | Refusal::AnonymousBytes
+            | Refusal::AnonymousAllocations => ErrorCode::ALLOCATION_QUOTA_REACHED,
             Refusal::BadRequest => ErrorCode::BAD_REQUEST,
             _ => ErrorCode::INSUFFICIENT_CAPACITY,
         };
@@ -139,6 +142,12 @@ impl Server {
         }
         let mut response = success(request);
         match request.method() {
+            // A dropped packet has no response, so these requests tell the client. It keeps its allocation for the next period.
+            CREATE_PERMISSION | CHANNEL_BIND
+                if allocation.anonymous.as_ref().is_some_and(|client| self.quotas.is_exhausted(client.quota)) =>
+            {
+                return Err(Refusal::AnonymousBytes.into());
+            }
             REFRESH => {
                 let seconds = match optional::<Lifetime>(request)? {
                     Some(lifetime) if lifetime.seconds() == 0 => 0,
@@ -221,18 +230,35 @@ impl Server {
             Some(requested) => requested.family() == AddressFamily::IPV6,
             None => !self.engines.is_empty() && self.engines.keys().all(SocketAddr::is_ipv6),
         };
+        let quota = user.anonymous_address.map(|issued_to| self.admit_anonymous(client, issued_to)).transpose()?;
         let allocation = self.allocations.insert(*client, user.clone(), port, is_ipv6, request.transaction_id())?;
+        if let Some(quota) = quota {
+            self.quotas.add_allocation(quota, now.monotonic);
+            allocation.anonymous = Some(Box::new(Anonymous { quota, peers: Vec::new() }));
+        }
         self.stats.allocations[usize::from(client.is_stream())] += 1;
         self.stats.allocated[usize::from(client.is_stream())] += 1;
         self.outbox.events.push(Event::Allocated(*client));
         Ok(allocation)
     }
 
+    /// Check the limits for a new allocation of an anonymous client, and return its key in `Quotas`.
+    ///
+    /// The source address counts, so that credentials from many addresses gain nothing. Behind a proxy, only `issued_to` is known.
+    fn admit_anonymous(&self, client: &Client, issued_to: IpAddr) -> Result<IpAddr, Refusal> {
+        let key = self.quotas.key_of(client.host().map_or(issued_to, |_| client.address.ip()));
+        self.quotas.admit(key)?;
+        if self.quotas.allocations >= self.limits().total.div_ceil(2) {
+            return Err(Refusal::AnonymousShare);
+        }
+        Ok(key)
+    }
+
     /// Count a failure, and return its error response.
     fn refuse(&mut self, client: &Client, request: &Message<'_>, failure: Failure, now: Now) -> MessageWriteVec {
         let Failure(code, reason) = failure;
         // The usual challenge has no text, because a forged source address would get it.
-        let text = reason.map_or("", |reason| Refusal::NAMES[reason as usize]);
+        let text = reason.map_or("", Refusal::phrase);
         if let Some(reason) = reason {
             self.stats.count_refusal(reason);
         }

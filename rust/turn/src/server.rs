@@ -1,7 +1,7 @@
 //! The server's state, and the path of a relayed packet.
 
 use std::hash::BuildHasher;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use foldhash::HashMap;
 use foldhash::quality::FixedState;
@@ -19,6 +19,7 @@ use crate::codec::{self, MAX_PAYLOAD_BYTES};
 use crate::credentials::{Keys, Nonces, Revocations, digest_of};
 use crate::forwarding::{DIRECT, ForwardingKeys, PASSED_ON, PeerPacket};
 use crate::outbox::{Destination, Event, Outbox};
+use crate::quotas::{AnonymousLimits, Quotas};
 use crate::stats::{DropReason, Stats};
 
 /// Maximum rate at which one allocation sends, in bytes a second (100 Mbit/s). One second of it may come at once.
@@ -54,6 +55,7 @@ pub struct Server {
     /// Number by which relayed addresses name this server.
     pub(crate) number: u32,
     pub(crate) allocations: Allocations,
+    pub(crate) quotas: Quotas,
     pub(crate) keys: Keys,
     pub(crate) nonces: Nonces,
     pub(crate) revocations: Revocations,
@@ -80,6 +82,7 @@ impl Server {
             is_accepting: true,
             number: server_number(id),
             allocations: Allocations::new(random("port") as u16),
+            quotas: Quotas::default(),
             keys: Keys::default(),
             nonces: Nonces { secret },
             revocations: Revocations::default(),
@@ -102,6 +105,16 @@ impl Server {
     /// Replace the limits for new allocations.
     pub fn set_limits(&mut self, limits: Limits) {
         self.allocations.limits = limits;
+    }
+
+    /// Replace the limits of anonymous clients. The bytes that an address has used in its current hour keep counting.
+    pub fn set_anonymous_limits(&mut self, limits: AnonymousLimits) {
+        self.quotas.limits = limits;
+    }
+
+    /// Return the addresses whose anonymous clients have used up their bytes, each with the seconds until it gets new ones.
+    pub fn exhausted_addresses(&self, now: Now) -> Vec<(IpAddr, f64)> {
+        self.quotas.exhausted(now.monotonic)
     }
 
     /// Replace the secrets of credentials, by id. The one with the id `own` signs the datagrams for other servers.
@@ -134,15 +147,19 @@ impl Server {
         self.end_where(|_| true);
     }
 
-    /// End the allocations that were not refreshed in time, and forget old revocations.
+    /// End the allocations that were not refreshed in time, forget old revocations, and renew the bytes of anonymous clients.
     pub fn expire(&mut self, now: Now) {
         self.end_where(|allocation| allocation.expiry <= now.monotonic);
         self.revocations.expire(now.unix);
+        self.quotas.expire(now.monotonic);
     }
 
     /// End a client's allocation, if it has one.
     pub fn end_allocation(&mut self, client: &Client) {
         if let Some(allocation) = self.allocations.remove(client) {
+            if let Some(anonymous) = &allocation.anonymous {
+                self.quotas.remove_allocation(anonymous.quota);
+            }
             self.stats.allocations[usize::from(client.is_stream())] -= 1;
             self.outbox.events.push(Event::Ended(*client, allocation.id));
         }
@@ -246,6 +263,11 @@ impl Server {
         let charge = payload.len().max(MIN_CHARGED_BYTES) as u32;
         sender.bandwidth_due =
             self.bandwidth.admit(sender.bandwidth_due, now.monotonic, charge).ok_or(DropReason::Bandwidth)?;
+        if let Some(anonymous) = &mut sender.anonymous {
+            let to = RelayedAddress::parse(peer).ok_or(DropReason::Unreachable)?; // engines serve no anonymous client
+            self.quotas.charge(anonymous.quota, payload)?;
+            anonymous.add_peer(to);
+        }
         let from = RelayedAddress { server: self.number, port: sender.id.port };
         if let Some(&internal) = self.engines.get(&peer) {
             let engine = Destination::Engine { allocation: sender.id, announced: peer, internal };
@@ -286,6 +308,12 @@ impl Server {
         }
         let receiver = self.allocations.at_port(port).ok_or(DropReason::Unreachable)?;
         let source = find_source(receiver).ok_or(DropReason::Unreachable)?;
+        if let Some(anonymous) = &receiver.anonymous {
+            RelayedAddress::parse(source)
+                .filter(|peer| anonymous.peers.contains(peer))
+                .ok_or(DropReason::NoPermission)?;
+            self.quotas.charge(anonymous.quota, payload)?;
+        }
         let (client, is_padded) = (Destination::Client(receiver.client), receiver.client.is_stream());
         if let Some(channel) = receiver.channel_of(source) {
             self.outbox.push(client, |output| codec::write_channel_data(output, channel, payload, is_padded));

@@ -35,6 +35,8 @@ reasons! {
         ReplyLimit = "reply_limit",
         /// No known key has signed the datagram of another server.
         BadSignature = "bad_signature",
+        /// The anonymous sender's or receiver's address has used up its bytes of this hour.
+        AnonymousBytes = "anonymous_bytes",
     }
 }
 
@@ -63,6 +65,24 @@ reasons! {
         HalfOpenLimit = "half_open_limit",
         /// A stream has not allocated in time.
         HalfOpenTimeout = "half_open_timeout",
+        /// The anonymous client's address has used up its bytes of this hour.
+        AnonymousBytes = "anonymous_bytes",
+        /// The anonymous client's address has too many allocations.
+        AnonymousAllocations = "anonymous_allocations",
+        /// Anonymous clients have half of the server's allocations.
+        AnonymousShare = "anonymous_share",
+    }
+}
+
+impl Refusal {
+    /// Return the reason phrase of the error response, which names the setting for the limits of anonymous clients.
+    pub(crate) fn phrase(self) -> &'static str {
+        match self {
+            Self::AnonymousBytes => "this address has reached anonymous.relayed_bytes_per_hour",
+            Self::AnonymousAllocations => "this address has reached anonymous.allocations_per_address",
+            Self::AnonymousShare => "anonymous clients have half of the allocations (gateway.max_connections)",
+            _ => Self::NAMES[self as usize],
+        }
     }
 }
 

@@ -12,7 +12,7 @@ use checks::{
     ANNOUNCED, EXPIRY, Guest, SERVERS, START, TRANSACTION, address, build, channel_data, relayed_address,
     send_indication, start_server, take_packets,
 };
-use palaver_turn::{Destination, DropReason, Limits, Now, Path, Refusal, Server};
+use palaver_turn::{AnonymousLimits, Destination, DropReason, Limits, Now, Path, Refusal, Server};
 use turn_types::AddressFamily;
 use turn_types::attribute::{
     Data, DontFragment, EvenPort, RequestedAddressFamily, RequestedTransport, ReservationToken, XorPeerAddress,
@@ -330,4 +330,141 @@ fn datagram_between_servers_is_delivered_only_unchanged_and_with_a_permission() 
     entry.receive_from_server(&passed);
     b.receive_from_server(&passed);
     assert_eq!((take_packets(&mut entry).len(), take_packets(&mut b).len()), (0, 1));
+}
+
+/// Payload that is charged with 1,000 bytes.
+const KILOBYTE: [u8; 968] = [0; 968];
+
+/// Return an anonymous guest at 198.51.100.`host`, whose credentials were issued to another address.
+fn anonymous(room: &str, host: u8, port: u16) -> Guest {
+    Guest::new(&format!("{EXPIRY}:key@2001-db8--{port}:{room}:{port}"), host, port)
+}
+
+fn limited_server(allocations: usize, bytes_per_hour: u64) -> Server {
+    let mut server = start_server("a");
+    server.set_anonymous_limits(AnonymousLimits { allocations, bytes_per_hour, ipv6_prefix: 56 });
+    server
+}
+
+/// Give two guests allocations, with a channel to each other.
+fn pair(server: &mut Server, now: Now, mut first: Guest, mut second: Guest) -> (Guest, Guest) {
+    let addresses = (first.allocate(server, now).unwrap(), second.allocate(server, now).unwrap());
+    first.bind(server, now, CHANNEL, addresses.1).unwrap();
+    second.bind(server, now, CHANNEL, addresses.0).unwrap();
+    (first, second)
+}
+
+/// Send `count` kilobytes on a guest's channel, and return how many leave the server.
+fn send(server: &mut Server, now: Now, guest: &Guest, count: usize) -> usize {
+    (0..count).for_each(|_| server.receive(&guest.client, &channel_data(CHANNEL, &KILOBYTE), now));
+    take_packets(server).len()
+}
+
+#[test]
+fn anonymous_bytes_count_by_address_in_both_directions_across_credentials_and_rooms() {
+    let mut server = limited_server(10, 10_000);
+    let (ann, bob) = pair(&mut server, START, anonymous("red", 1, 5000), guest("red", "bob", 5002));
+    assert_eq!((send(&mut server, START, &ann, 3), send(&mut server, START, &bob, 3)), (3, 3));
+    server.close_allocations();
+    server.expire(after(10));
+    let (mut cy, dan) = pair(&mut server, after(10), anonymous("blue", 1, 5005), guest("blue", "dan", 5006));
+    assert_eq!((send(&mut server, after(10), &cy, 9), send(&mut server, after(10), &dan, 9)), (4, 0));
+    assert_eq!(server.stats.drops[DropReason::AnonymousBytes as usize], 14);
+    assert_eq!(server.exhausted_addresses(after(10)), [(cy.client.address.ip(), 3590.0)]);
+
+    let refusal = Some(ErrorCode::ALLOCATION_QUOTA_REACHED);
+    assert_eq!(cy.permit(&mut server, after(10), ANNOUNCED).err(), refusal);
+    assert_eq!(anonymous("green", 1, 5008).allocate(&mut server, after(10)).err(), refusal);
+    assert!(anonymous("green", 2, 5008).allocate(&mut server, after(10)).is_ok());
+    let (eve, _) = pair(&mut server, after(10), guest("blue", "eve", 5010), guest("blue", "fay", 5012));
+    assert_eq!(send(&mut server, after(10), &eve, 100), 100, "token holders at the address have no such limit");
+}
+
+#[test]
+fn anonymous_bytes_return_after_an_hour_or_with_a_higher_limit() {
+    let mut server = limited_server(10, 2000);
+    let (mut ann, _) = pair(&mut server, START, anonymous("red", 1, 5000), guest("red", "bob", 5002));
+    for (seconds, passed) in [(1, 2), (3599, 0), (3600, 2), (7199, 0), (7200, 2)] {
+        let now = after(seconds);
+        ann.refresh(&mut server, now, 3600).unwrap();
+        guest("red", "bob", 5002).refresh(&mut server, now, 3600).unwrap();
+        server.expire(now);
+        assert_eq!(send(&mut server, now, &ann, 5), passed);
+    }
+    server.set_anonymous_limits(AnonymousLimits { bytes_per_hour: 3000, ..AnonymousLimits::default() });
+    assert_eq!(send(&mut server, after(7200), &ann, 5), 1);
+}
+
+#[test]
+fn anonymous_bytes_from_another_server_count_at_the_receiver() {
+    let (mut a, mut b) = (limited_server(10, 3000), start_server("b"));
+    let (mut ann, mut bob) = (anonymous("red", 1, 5000), guest("red", "bob", 5002));
+    let (at_a, at_b) = (ann.allocate(&mut a, START).unwrap(), bob.allocate(&mut b, START).unwrap());
+    ann.bind(&mut a, START, CHANNEL, at_b).unwrap();
+    bob.permit(&mut b, START, at_a).unwrap();
+    assert_eq!(send(&mut a, START, &ann, 1), 1);
+    b.receive(&bob.client, &send_indication(at_a, &KILOBYTE), START);
+    let (_, datagram) = take_packets(&mut b).remove(0);
+    (0..5).for_each(|_| a.receive_from_server(&datagram));
+    assert_eq!(take_packets(&mut a).len(), 2);
+}
+
+#[test]
+fn stranger_cannot_use_up_the_bytes_of_an_anonymous_client() {
+    let mut server = limited_server(10, 2000);
+    let (ann, eve) = pair(&mut server, START, anonymous("red", 1, 5000), guest("red", "eve", 5002));
+    assert_eq!(send(&mut server, START, &eve, 10), 0);
+    assert_eq!((send(&mut server, START, &ann, 1), send(&mut server, START, &eve, 1)), (1, 1));
+}
+
+#[test]
+fn anonymous_client_reaches_no_engine() {
+    let (mut server, mut ann) = (start_server("a"), anonymous("red", 1, 5000));
+    ann.allocate(&mut server, START).unwrap();
+    ann.bind(&mut server, START, CHANNEL, ANNOUNCED).unwrap();
+    assert_eq!(send(&mut server, START, &ann, 1), 0);
+}
+
+#[test]
+fn anonymous_allocations_count_by_prefix_and_leave_room_for_token_holders() {
+    let mut server = limited_server(1, 1000);
+    server.set_limits(Limits { total: 8, per_address: 1, per_participant: 1 });
+    let from = |source: &str, port| {
+        let mut guest = anonymous("red", 1, port);
+        guest.client.address = SocketAddr::new(source.parse().unwrap(), port);
+        guest
+    };
+    let proxied = |port: u16| {
+        let mut guest = anonymous("red", 1, port);
+        guest.client.path = Path::Stream { id: port.into(), is_proxy: true };
+        guest
+    };
+    let mut cases = [
+        (anonymous("red", 1, 5000), None),
+        (from("::ffff:198.51.100.1", 5002), Some(Refusal::AnonymousAllocations)),
+        (from("64:ff9b::198.51.100.1", 5002), Some(Refusal::AnonymousAllocations)),
+        (from("2001:db8:1:100::1", 5004), None),
+        (from("2001:db8:1:1ff::2", 5006), Some(Refusal::AnonymousAllocations)),
+        (from("2001:db8:1:200::1", 5008), None),
+        (proxied(5011), None),
+        (from("2001:db8::9", 5012), Some(Refusal::AnonymousAllocations)), // the prefix in the proxied client's credentials
+        (anonymous("red", 2, 5014), Some(Refusal::AnonymousShare)),
+        (guest("red", "ann", 5016), None),
+    ];
+    for _ in 0..2 {
+        for (guest, refusal) in &mut cases {
+            let mut expected = server.stats.refusals;
+            refusal.iter().for_each(|&reason| expected[reason as usize] += 1);
+            assert_eq!(guest.allocate(&mut server, START).is_ok(), refusal.is_none());
+            assert_eq!(server.stats.refusals, expected);
+        }
+        server.close_allocations();
+    }
+}
+
+#[test]
+fn anonymous_credentials_are_invalid_without_their_mark() {
+    let mut ann = anonymous("red", 1, 5000);
+    ann.name = format!("{EXPIRY}:key:red:5000");
+    assert_eq!(ann.allocate(&mut start_server("a"), START), Err(ErrorCode::UNAUTHORIZED));
 }

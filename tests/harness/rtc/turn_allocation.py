@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import json
 from collections.abc import AsyncIterator, Mapping
 from typing import Any
 
 from aioice import stun, turn
 
+from harness.clients.entrances import exchange, http_request
 from harness.services.tls import trusting_anybody
 from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.net.stun import parse_server
@@ -47,6 +49,14 @@ class Allocation(asyncio.DatagramProtocol):
             return b"there" in other.received and b"back" in self.received
 
         await wait_until(have_arrived, "packets pass between the allocations")
+
+
+async def fetch_turn_server(gateway_url: str, token: str = "") -> dict[str, Any]:
+    """Return the built-in TURN server from the route /ice-servers. Without a token, the request is anonymous."""
+    headers = {"Host": "127.0.0.1"} | ({"Authorization": f"Bearer {token}"} if token else {})
+    response = await exchange(gateway_url, http_request("GET", "/ice-servers", headers))
+    assert response.status == 200, response.body
+    return json.loads(response.body)["iceServers"][-1]
 
 
 def url_of(server: Mapping[str, Any], scheme: str) -> str:

@@ -105,13 +105,16 @@ async def test_every_livekit_whip_and_whep_route_is_covered_by_the_access_and_li
         requests = [(client.method, client.target) for client in CLIENTS] + [*WITHOUT_TOKEN]
         requests += [tuple(route.split()) for client in CLIENTS for route in client.other_routes]
         requests += [("GET", "/recordings")]  # see test_recording_downloads.py
+        requests += (
+            ice_servers := [("GET", "/ice-servers"), ("OPTIONS", "/ice-servers")]
+        )  # see test_turn_anonymous.py
         tested = {(await router.resolve(make_mocked_request(*request))).route for request in requests}
         assert [route for route in router.routes() if route not in tested] == []
         entrances = node.node._parts.doors.entrances
         sockets = {route for entrance in entrances if isinstance(entrance, SocketEntrance) for route in entrance.routes}
         assert sockets and sockets <= {*requests}
         without_token = [entrance for entrance in entrances if entrance.holder is None]
-        assert sum(len(entrance.routes) for entrance in without_token) == len(WITHOUT_TOKEN)
+        assert sum(len(entrance.routes) for entrance in without_token) == len(WITHOUT_TOKEN) + len(ice_servers)
 
 
 # --- rights ---

@@ -19,7 +19,7 @@ from harness.processes.counters import assert_metrics
 from harness.processes.node import running_node
 from harness.processes.process import serving_process
 from harness.rtc.media import LOOPBACK, Sink
-from harness.rtc.turn_allocation import TLS, UDP, allocated, can_allocate, url_of
+from harness.rtc.turn_allocation import TLS, UDP, allocated, can_allocate, fetch_turn_server, url_of
 from harness.services.tls import certificate, trusting
 from harness.suite.waiting import wait_until
 from palaver.client import connect
@@ -35,6 +35,7 @@ def flags(*assignments):
 
 
 TURN = flags("turn.enabled=true", "turn.port=0", "media.addresses=127.0.0.1")
+OPEN = flags("anonymous.origins=*")
 UNREACHABLE_ENGINE = flags(
     *("media.embedded=true", "media.engine=native", "media.port=0", "media.pipes=false"),
     *("media.addresses=127.0.0.1", "media.advertise=127.0.0.2"),
@@ -68,7 +69,7 @@ async def is_refused(server, url):
 async def test_calls_are_relayed_across_nodes_and_continue_after_their_node_is_killed(tmp_path):
     with process_cluster(tmp_path) as cluster:
         cluster.start("engine", *UNREACHABLE_ENGINE)
-        a, b = await asyncio.gather(*(asyncio.to_thread(cluster.start, name, *TURN) for name in "ab"))
+        a, b = await asyncio.gather(*(asyncio.to_thread(cluster.start, name, *TURN, *OPEN) for name in "ab"))
         engine = cluster.nodes["engine"]
         room = await asyncio.to_thread(open_room_at, a)
         async with AsyncExitStack() as stack:
@@ -79,10 +80,15 @@ async def test_calls_are_relayed_across_nodes_and_continue_after_their_node_is_k
             assert borrowed["urls"] in (at_a["urls"], at_b["urls"])
             async with allocated(at_a) as first, allocated(at_b) as second:
                 await first.exchange_with(second)
+            anonymous = await fetch_turn_server(a.running.url)
+            roomless = await fetch_turn_server(b.running.url, b.running.token("cy"))
+            async with allocated(anonymous) as first, allocated(roomless) as second:
+                await first.exchange_with(second)
 
             await asyncio.to_thread(engine.post, "/v1/bans", {"identity": "cy"})
             for server in (at_a, at_b):
                 await wait_until(lambda server=server: is_refused(borrowed, url_of(server, UDP)))
+                await wait_until(lambda server=server: is_refused(roomless, url_of(server, UDP)))
 
             sink = await listen(ann, ben)
             await asyncio.to_thread(a.running.kill)

@@ -10,7 +10,7 @@ import pytest
 from harness.processes.cluster import open_room_at, process_cluster
 from harness.processes.process import TOLERATES_STALLS
 from harness.releases.earlier_release import LAST_RELEASE, earlier_python, missing_history
-from harness.rtc.turn_allocation import UDP, can_allocate, url_of
+from harness.rtc.turn_allocation import UDP, can_allocate, fetch_turn_server, url_of
 from harness.suite.waiting import wait_until
 from palaver.client import connect
 
@@ -25,7 +25,7 @@ def start(tmp_path):
         pytest.skip(reason)
     pythons = {"earlier": earlier_python(LAST_RELEASE), "current": sys.executable}
     with process_cluster(tmp_path, "", *TURN) as cluster:
-        yield lambda name, release: cluster.start(name, python=pythons[release], **TOLERATES_STALLS)
+        yield lambda name, release, *flags: cluster.start(name, *flags, python=pythons[release], **TOLERATES_STALLS)
 
 
 async def kick_at(node, identity):
@@ -50,12 +50,16 @@ async def assert_kick_applies(node, valid, revoked):
 
 
 async def test_kicks_apply_at_the_turn_servers_of_both_releases(start):
-    new = start("new", "current")
+    new = start("new", "current", "--set", "anonymous.origins=*")
     before_link = await kick_at(new, "ben")
     old = start("old", "earlier")
     await assert_kick_applies(old, *before_link)
     await assert_kick_applies(old, *await kick_at(new, "cy"))
     await assert_kick_applies(new, *await kick_at(old, "dan"))
+    anonymous = await fetch_turn_server(new.running.url)
+    assert await can_allocate(anonymous)
+    old_url = url_of(old.get("/v1/node")["turnServers"][0], UDP)
+    assert not await can_allocate(anonymous, old_url), "the earlier release cannot limit an anonymous client"
 
 
 @pytest.mark.soak
