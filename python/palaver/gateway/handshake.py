@@ -187,11 +187,11 @@ def answer_request(head: bytes, peer: str, policy: HandshakePolicy) -> AcceptedU
         target, host, key, origin, protocols, forwarded_for = parsed
         path, _, query = target.partition("?")
         name = host_name(host)
-        origins = () if origin is None else (origin,)
-        is_allowed = origin is None or policy.origin_allowed(origins, [host])
-        anonymous = policy.anonymous_origins and policy.anonymous_handshake(origins, allows_tokens=is_allowed)
-        if anonymous and not is_allowed:  # only the slow path knows the node's own page by X-Forwarded-Host
-            is_allowed = b"x-forwarded-host" not in head.lower()
+        is_allowed, anonymous = origin is None or policy.origin_allowed([origin], [host]), None
+        if policy.anonymous_origins is not None:
+            anonymous = policy.anonymous_handshake(() if origin is None else (origin,), allows_tokens=is_allowed)
+            if anonymous and not is_allowed:  # only the slow path knows the node's own page by X-Forwarded-Host
+                is_allowed = b"x-forwarded-host" not in head.lower()
         if path == policy.path and name is not None and is_allowed:
             if protocols in _PLAIN_OFFERS and forwarded_for is None and not policy.token_in_query:
                 return AcceptedUpgrade(key, SUBPROTOCOL, None, peer, name, protocols != SUBPROTOCOL, anonymous)

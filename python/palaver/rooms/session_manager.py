@@ -768,7 +768,7 @@ class SessionManager:
     ) -> Room:
         """Open a new room with the initial settings `plan`, unless the operator has configured the room in advance.
 
-        `by_anonymous`: an anonymous client opens the room, and must not start the work of features, such as agents.
+        `by_anonymous`: an anonymous client opens the room, and must not start the work of features.
         """
         node, epoch = self._owner(id)
         epoch = self.epoch = self.event_ids.next_epoch(max(epoch, self.epoch + 1))

@@ -191,12 +191,19 @@ def test_even_an_anonymous_moderator_cannot_use_costly_methods(stage: Stage, met
 
 
 def test_anonymous_client_stays_out_of_calls_through_the_media_node(stage: Stage) -> None:
-    stage.enter("alice", "anonymous-large", call="node")
+    stage.enter("alice", "anonymous-large")
     stage.plane.sessions.rooms["anonymous-large"].call = "node"
     with pytest.raises(Refusal, match="only enter peer-to-peer calls"):
         enter(stage, "anonymous-large")
     with pytest.raises(Refusal, match="cannot use the media node"):
         enter(stage).call("sdpOffer", transport="up", direction="send", sdp=SDP, generation=1)
+
+
+def test_tracks_of_an_anonymous_client_are_announced_without_the_media_node() -> None:
+    stage = Stage(settings_with(), media={"engine": object()})  # any use of this media node would fail
+    listener, speaker = enter(stage), enter(stage)
+    speaker.call("createProducer", transport="peers", mid="0", kind="audio", source="microphone")
+    assert len(listener.take("producerAdded")) == 1
 
 
 def test_anonymous_client_starts_no_agents() -> None:
