@@ -42,7 +42,7 @@ class Rival(NamedTuple):
     flags: Sequence[str] = ()
 
     def start(self, clients: Path, protocol: str, stack: ExitStack) -> Side:
-        port, command = free_port(), ("node", PACKAGES / self.package / self.program, *self.flags)
+        port, command = free_port(), ("node", str(PACKAGES / self.package / self.program), *self.flags)
         PEERS.mkdir(parents=True, exist_ok=True)
         server = stack.enter_context(Server(command, {"PORT": str(port)}, log=PEERS / f"doors-{self.package}.log"))
         server.wait_for(port)
