@@ -18,7 +18,7 @@ import static_types
 from msgspec import Meta
 from msgspec import inspect as schema
 
-from palaver.admin import participants, recordings, schemas
+from palaver.admin import participants, recordings, relay_clients, schemas
 from palaver.protocol.joins import JoinAuthorizationRequest, JoinAuthorizationResponse
 from palaver.protocol.methods.invitation import Invitation, RevokeInvitationResult
 from palaver.protocol.methods.media_control import MuteResult
@@ -96,6 +96,7 @@ RESULTS: Final = (
     recordings.StartRecordingResult,
     recordings.RetryRecordingResult,
     recordings.DeleteRecordingResult,
+    relay_clients.RelayClientView,
     ChangedFlagResult,
     Empty,
     Invitation,
@@ -115,6 +116,7 @@ KEYWORDS: Final[dict[str, tuple[type[msgspec.Struct], set[str]]]] = {
     "MuteOptions": (schemas.MuteTargetBody, set()),
     "PrepareOptions": (schemas.PrepareRoomBody, {"id"}),
     "RecordingOptions": (recordings.StartRecordingBody, set()),
+    "RelayClientFilters": (relay_clients.RelayClientQuery, {"cluster", "cursor"}),
     "RetryRecordingOptions": (recordings.RetryRecordingBody, set()),
     "UpdateOptions": (schemas.RoomBody, set()),
 }

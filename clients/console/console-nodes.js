@@ -7,7 +7,7 @@ import { isolated } from "./isolated.js";
 
 /** @typedef {{id: string, name: string, version?: string, rooms?: number, sessions?: number, connections?: number, load?: number, lagMs?: number,
  *   draining?: boolean, status?: string, rttMs?: number | null, isOwn?: boolean, attention?: HealthIssue[], region?: string, zone?: string,
- *   scarcestResource?: string, full?: boolean, pipes?: number}} Node */
+ *   scarcestResource?: string, full?: boolean, pipes?: number, anonymous?: number, dataLinks?: number, relayClients?: number}} Node */
 /** @typedef {{kind: string, message: string, since?: number, mayWait?: boolean}} HealthIssue */
 /** @typedef {import("./console-api.js").Api} Api */
 
@@ -36,13 +36,15 @@ export async function showNodes(api) {
 function draw(api, all) {
   $("own-name").textContent = own?.name ?? "";
   showHealthIssues(all);
-  /** @param {"rooms" | "sessions" | "connections"} what */
+  /** @param {"rooms" | "sessions" | "connections" | "anonymous" | "dataLinks" | "relayClients"} what */
   const sum = (what) => all.reduce((total, node) => total + (node[what] ?? 0), 0).toLocaleString("en");
   const members = all.filter(({ status }) => status !== "left");
   const alive = members.filter(({ status }) => status === "alive").length;
   const busiest = Math.max(0, ...all.map(({ load }) => load ?? 0));
   const numbers = [
     ["Rooms", sum("rooms")], ["Sessions", sum("sessions")], ["Sockets", sum("connections")],
+    ...[["Anonymous participants", sum("anonymous")], ["Data connections", sum("dataLinks")], ["PeerJS and y-webrtc", sum("relayClients")]]
+      .filter(([, total]) => total !== "0"),
     ["Nodes alive", alive === members.length ? alive : `${alive} of ${members.length}`], ["Highest load", `${Math.round(busiest / 10)} %`],
   ];
   reconcile($("numbers"), numbers, ([name]) => String(name), ([name, value]) => build("div", {}, build("dt", {}, name), build("dd", {}, value)));
@@ -77,12 +79,13 @@ async function undrain(api, name) {
 }
 
 /** @param {Node} node */
-function row({ name, id, version, rooms, sessions, connections, load, lagMs, draining, status = "", rttMs, isOwn, region, zone, scarcestResource, full, pipes }) {
+function row({ name, id, version, rooms, sessions, connections, load, lagMs, draining, status = "", rttMs, isOwn, region, zone, scarcestResource, full, pipes, anonymous, relayClients }) {
   const isKnown = version !== undefined; // an unreachable node reports no numbers
   const isSilent = status === "alive" && !isKnown; // gossip takes some seconds to notice a crash
   const state = draining ? "draining" : isSilent ? "suspect" : status;
-  /** @param {number | null | undefined} value @param {string} [unit] */
-  const number = (value, unit = "") => build("td", { class: "number" }, value == null ? "–" : `${value.toLocaleString("en")}${unit}`);
+  /** @param {number | null | undefined} value @param {string} [unit] @param {string} [detail] */
+  const number = (value, unit = "", detail = "") =>
+    build("td", { class: "number" }, value == null ? "–" : `${value.toLocaleString("en")}${unit}`, detail && caption([detail]));
   const share = Math.round((load ?? 0) / 10);
   const element = build(
     "tr",
@@ -91,8 +94,8 @@ function row({ name, id, version, rooms, sessions, connections, load, lagMs, dra
     build("td", {}, build("span", { class: "state", "data-state": state }, isSilent ? "no answer" : (STATES[state] ?? state))),
     build("td", {}, region || "–", Boolean(zone) && caption([zone])),
     number(isKnown ? (rooms ?? 0) : null),
-    number(isKnown ? (sessions ?? 0) : null),
-    number(isKnown ? (connections ?? 0) : null),
+    number(isKnown ? (sessions ?? 0) : null, "", anonymous ? `${anonymous.toLocaleString("en")} anonymous` : ""),
+    number(isKnown ? (connections ?? 0) : null, "", relayClients ? `${relayClients.toLocaleString("en")} PeerJS, y-webrtc` : ""),
     number(isKnown ? (pipes ?? 0) : null),
     build(
       "td",

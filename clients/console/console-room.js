@@ -151,7 +151,7 @@ export class RoomPage {
 
   /** @param {Person & {isPast: boolean}} person */
   #row(person) {
-    const { identity, role, hidden, state, producers, isPast, worker, dataLinks } = person;
+    const { identity, role, hidden, state, producers, isPast, worker, dataLinks, anonymous } = person;
     const name = isolated(displayName(person));
     const tracks = producers.map(({ source, paused, label }) =>
       build("span", { class: "tag", "data-off": paused, title: label }, SOURCE_LABELS[source], paused && " (off)"));
@@ -163,7 +163,7 @@ export class RoomPage {
         "th",
         { scope: "row" },
         build("b", {}, name),
-        caption([displayName(person) !== identity && isolated(identity), role, hidden && "hidden"]),
+        caption([displayName(person) !== identity && isolated(identity), role, anonymous && "anonymous", hidden && "hidden"]),
         state === "suspended" && build("small", { class: "warn" }, "connection lost"),
         worker && caption([`runs ${formatCount(worker.jobs, "agent")}, ${worker.free} more possible`]),
       ),
@@ -310,6 +310,7 @@ function summaryOf(room) {
   const pipes = mediaNodes.reduce((/** @type {number} */ sum, /** @type {any} */ { pipes = 0 }) => sum + pipes, 0);
   const parts = [
     formatCount(countPeople(room), "person", "people") + (suspended ? `, ${suspended} without a connection` : ""),
+    room.anonymous > 0 && `${room.anonymous} anonymous`,
     audience > 0 && `${audience} in the audience`,
     locked && `locked${lock?.message ? `: “${isolated(lock.message)}”` : ""}`,
     recorded && `recorded${recording ? ` to ${isolated(recording)}` : ""}`,

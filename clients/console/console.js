@@ -8,6 +8,7 @@ import { $, showText } from "./console-dom.js";
 import { followEvents } from "./console-event-stream.js";
 import { showNodes } from "./console-nodes.js";
 import { showRefusals } from "./console-refusals.js";
+import { showRelayClients } from "./console-relay-clients.js";
 import { RoomPage } from "./console-room.js";
 import { RoomList } from "./console-rooms.js";
 import { store, load } from "./palaver-storage.js";
@@ -93,6 +94,7 @@ function run(api) {
   const refreshBans = refresher(() => showBans(api), 1_000);
   const refreshNodes = refresher(() => showNodes(api), 1_000);
   const refreshRefusals = refresher(() => showRefusals(api), 15_000);
+  const refreshRelayClients = refresher(() => showRelayClients(api), 500);
   const refreshAll = () => {
     if (document.hidden || $("live").dataset.state === "away") return;
     refreshRooms();
@@ -100,6 +102,7 @@ function run(api) {
     refreshNodes();
     refreshBans();
     refreshRefusals();
+    refreshRelayClients();
   };
 
   const openRoomOfUrl = () => {
@@ -110,6 +113,7 @@ function run(api) {
   addEventListener("hashchange", openRoomOfUrl, { signal });
   $("search").addEventListener("input", search, { signal });
   $("sort").addEventListener("input", search, { signal });
+  $("relay-search").addEventListener("input", refreshRelayClients, { signal });
   $("forget").addEventListener("click", () => signOut(), { signal });
   const timer = setInterval(refreshAll, POLL_MS);
   signal.addEventListener("abort", () => clearInterval(timer));

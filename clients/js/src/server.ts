@@ -17,7 +17,7 @@ import { decodeJwtPart, toJson, toWellFormed } from "./palaver-text.js";
 import type {
   BanBody, BanResult, BanView, ChangeRoomSettings, CreateInvitation, Invitation, RevokeInvitationResult, JoinAuthorizationRequest, KickUser, KickUserResult,
   LockRoom, MuteResult, MuteTarget, ParticipantView, PreparedRoomView, PrepareRoom, CloseRoomResult, RoomView, RoomVersionResult, WebhookEvent,
-  Mix, Mp4Options,
+  Mix, Mp4Options, RelayClientView,
 } from "./protocol.js";
 
 export type * from "./protocol.js";
@@ -308,6 +308,11 @@ export class Admin {
   /** Return the status of the recordings' mixes at all nodes, oldest first. `unmixed` adds the recordings without a mix. */
   async mixes({ unmixed, ...filters }: { room?: string; id?: string; unmixed?: boolean } = {}): Promise<Mix[]> {
     return this.#listAll("mixes", "mixes", { cluster: "true", ...filters, ...(unmixed && { unmixed: "true" }) });
+  }
+
+  /** Return the PeerJS and y-webrtc clients of all nodes. `search` is part of an id, topic, application, identity or address. */
+  async relayClients(filters: { door?: "peerjs" | "y-webrtc"; search?: string } = {}): Promise<RelayClientView[]> {
+    return this.#listAll("relay-clients", "clients", { cluster: "true", ...filters });
   }
 
   /** Return the bans of the cluster. */

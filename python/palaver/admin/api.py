@@ -39,7 +39,10 @@ from palaver.admin.views import room_sort_key
 from palaver.protocol.errors import ProtocolError
 from palaver.version import VERSION
 
-NODE_PATHS: Final = ("/v1/cluster", "/v1/node", "/v1/drain", "/v1/undrain", "/v1/events", "/v1/refusals", "/v1/openapi")
+NODE_PATHS: Final = (
+    *("/v1/cluster", "/v1/node", "/v1/drain", "/v1/undrain", "/v1/events", "/v1/refusals", "/v1/relay-clients"),
+    "/v1/openapi",
+)
 """Prefixes of the operations that need neither the rooms nor the records of the cluster."""
 RETRY_SECONDS: Final = 5
 """Time after which a caller should repeat a request to an unavailable node, in seconds."""
@@ -256,8 +259,10 @@ def merge_pages(
         last = min(cursors, default=max(entries, default=""))  # beyond this name, the lists are incomplete
         complete_ids = sorted(id for id in entries if id <= last)
         page_ids = complete_ids[:limit]
-        if page_ids and (cursors or len(page_ids) < len(complete_ids)):
+        if len(page_ids) < len(complete_ids):
             cursor = page_ids[-1]
+        elif cursors:
+            cursor = last  # a filtered page may end far behind its last entry
     else:
         page_ids = sorted(entries, key=lambda id: room_sort_key(order, id, entries[id].participants, entries[id].epoch))
         page_ids = page_ids[:limit]

@@ -68,6 +68,9 @@ class NodeView(Result):
     scarcest_resource: Annotated[str, Meta(description="Resource that `load` refers to, such as cpu or sessions.")] = ""
     full: Annotated[bool, Meta(description="Whether new rooms and calls avoid the node because of its load.")] = False
     pipes: Annotated[int, Meta(description="Number of tracks that the node exchanges with other media nodes.")] = 0
+    anonymous: Annotated[int, Meta(description="Number of anonymous participants in the node's rooms.")] = 0
+    data_links: Annotated[int, Meta(description="Number of direct connections with data channels in these rooms.")] = 0
+    relay_clients: Annotated[int, Meta(description="Number of PeerJS and y-webrtc clients among `connections`.")] = 0
 
 
 class NodePage(ListPage):

@@ -285,6 +285,7 @@ class RoomView(Result):
     media_nodes: Annotated[list[MediaNodeView], Meta(description="Media nodes, most participants first.")] = []
     recorders: Annotated[int, Meta(description="Number of recorders, which are among `participants`.")] = 0
     dependents: Annotated[int, Meta(description="Number of agents and recorders, which are among `participants`.")] = 0
+    anonymous: Annotated[int, Meta(description="Number of anonymous participants, who are among `participants`.")] = 0
     links: Annotated[int, Meta(description="Number of direct connections between participants.")] = 0
     data_links: Annotated[int, Meta(description="Number of `links` that carry data channels.")] = 0
 
@@ -338,6 +339,9 @@ class ParticipantView(Result):
     )
     version: Annotated[int, Meta(description="Number of the room's changes. Only in answers for LiveKit's API.")] = 0
     data_links: Annotated[int, Meta(description="Number of `links` that carry data channels.")] = 0
+    anonymous: Annotated[bool, Meta(description="Whether the participant has neither a token nor an invitation.")] = (
+        False
+    )
 
 
 class MessageResult(SendMessageResult):

@@ -30,6 +30,7 @@ from palaver.features.recording.state import RecordingState, recorders_of, reque
 from palaver.records.bans import BanRecord
 from palaver.rooms.participant import Participant
 from palaver.rooms.reserved import REGISTRY
+from palaver.rooms.rights import is_anonymous
 from palaver.rooms.room import Room
 from palaver.rooms.rule_values import RoomLock, RoomOptions
 from palaver.rooms.session import SignalingSession
@@ -131,6 +132,7 @@ def room_view(room: Room, nodes: ClusterAdminClient | None = None, prepared: Pre
         recording_problem="" if (recording := room.find_part(RecordingState)) is None else recording.problem,
         agents=[job_view(room, job) for job in jobs_of(room).values()],
         publishers=room.media.count_publishers(),
+        anonymous=room.dispatcher.anonymous_count,
         links=len(room.negotiation.connections),
         data_links=room.negotiation.connections.data_count,
     )
@@ -195,6 +197,7 @@ def participant_view(participant: Participant, nodes: ClusterAdminClient | None 
         media_node=room.media.node_name(participant),
         links=len(participant.peer_connections),
         data_links=sum(room.negotiation.connections[key].has_data for key in participant.peer_connections),
+        anonymous=is_anonymous(participant.identity),
         grants=participant.effective_grants,
         worker=None if report is None else AgentWorkerView(report.jobs, report.free),
         vacant=job is not None and bool(job.chosen_identity) and job.counted == job.number,

@@ -41,6 +41,7 @@ SWITCHED_OFF: Final = "this node admits no anonymous clients: anonymous.origins 
 WRONG_ORIGIN: Final = "anonymous.origins does not list the origin of this page"
 TOO_MANY_MESSAGES: Final = "this address sends more messages than anonymous.messages_per_second allows"
 TOO_MANY_BYTES: Final = "this address sends more bytes than anonymous.message_bytes_per_second allows"
+_RATE_SETTINGS: Final = {TOO_MANY_MESSAGES: "messages_per_second", TOO_MANY_BYTES: "message_bytes_per_second"}
 
 
 class AnonymousHandshake(Struct, frozen=True, array_like=True, gc=False):
@@ -85,6 +86,10 @@ class AddressBudget:
         self._messages_due -= self._access.message_seconds
         self._bytes_due -= size * self._access.byte_seconds
 
+    def count_refusal(self, text: str) -> None:
+        """Count a refusal of `charge` that the client is told of."""
+        self._access.refusals[_RATE_SETTINGS[text]] += 1
+
     def wait_seconds(self, now: float) -> float:
         """Return the time until `charge` accepts a message again."""
         return max(0.0, max(self._messages_due + self._access.message_seconds, self._bytes_due) - BURST_SECONDS - now)
@@ -97,6 +102,10 @@ class AnonymousAccess:
     """
 
     def __init__(self, settings: LiveSettings) -> None:
+        self.refusals = dict.fromkeys(
+            ("origins", "rooms", "rooms_per_address", "names_per_address", *_RATE_SETTINGS.values()), 0
+        )
+        """Number of refusals by the setting that has caused them."""
         self._live = settings
         self._budgets: WeakValueDictionary[str, AddressBudget] = WeakValueDictionary()
         self._recent: OrderedDict[str, AddressBudget] = OrderedDict()
@@ -141,6 +150,7 @@ class AnonymousAccess:
     def check_handshake(self, handshake: AnonymousHandshake | None) -> None:
         """Raise ProtocolError forbidden unless the current settings let a connection be anonymous."""
         if handshake is None or not self.allows_origin(handshake.origins):
+            self.refusals["origins"] += 1
             raise ProtocolError("forbidden", WRONG_ORIGIN if self.settings.origins else SWITCHED_OFF, need="anonymous")
 
     def claims_of(self, text: str) -> Claims:
@@ -163,8 +173,10 @@ class AnonymousAccess:
     def claims_in(self, claims: Claims, room: str) -> Claims:
         """Return an anonymous client's claims for one room. Raise ProtocolError forbidden if the room is not open to it."""
         if not self.settings.origins:
+            self.refusals["origins"] += 1
             raise ProtocolError("forbidden", SWITCHED_OFF, need="anonymous")
         if not self.allows_room(room):
+            self.refusals["rooms"] += 1
             patterns = ", ".join(self.settings.rooms) or "none"
             rule = f"anonymous clients may only enter the rooms of anonymous.rooms: {patterns}"
             raise ProtocolError("forbidden", rule, need="room")
@@ -178,9 +190,11 @@ class AnonymousAccess:
             return
         rooms, names = self.settings.rooms_per_address, self.settings.names_per_address
         if room not in budget.rooms and len(budget.rooms) >= rooms:
+            self.refusals["rooms_per_address"] += 1
             rule = f"anonymous.rooms_per_address allows this address {rooms} rooms"
             raise ProtocolError("limit", rule, limit=ExceededLimit("roomsPerAddress", rooms))
         if budget.names >= names:
+            self.refusals["names_per_address"] += 1
             rule = f"anonymous.names_per_address allows this address {names} participants, ids and subscriptions"
             raise ProtocolError("limit", rule, limit=ExceededLimit("namesPerAddress", names))
 

@@ -146,7 +146,7 @@ def room_row(room: Mapping[str, Any]) -> tuple[str, ...]:
 def participant_row(participant: Mapping[str, Any]) -> tuple[str, ...]:
     return (
         participant["identity"],
-        participant["role"] + (", hidden" if participant.get("hidden") else ""),
+        ", ".join([participant["role"], *filter(participant.get, ("anonymous", "hidden"))]),
         _node_name(participant.get("node")) if participant["state"] == "joined" else "none now",
         participant.get("name") or "-",
         participant["peer"],
@@ -207,8 +207,9 @@ def _schedule(prepared: Mapping[str, Any]) -> str:
 def _participant_count(room: Mapping[str, Any]) -> str:
     if _is_unopened(room):
         return "prepared"
-    suspended = room.get("suspended", 0)
-    return f"{room['participants']}" + (f" ({suspended} away)" if suspended else "")
+    labels = {"anonymous": "anonymous", "suspended": "away"}
+    details = ", ".join(f"{room[field]} {label}" for field, label in labels.items() if room.get(field))
+    return f"{room['participants']}" + (details and f" ({details})")
 
 
 def _media_nodes(room: Mapping[str, Any]) -> str:

@@ -33,6 +33,7 @@ def schema(
 
 def types() -> str:
     """Return TypeScript types of the client protocol, and of the messages to and from application servers."""
+    from palaver.admin.relay_clients import RelayClientView
     from palaver.admin.schemas import BanBody, BanResult, CloseRoomResult, ParticipantView, RoomView
     from palaver.protocol.joins import JoinAuthorizationRequest, JoinAuthorizationResponse
     from palaver.protocol.methods.prepared import ChangeRoomSettings, PrepareRoom
@@ -48,6 +49,7 @@ def types() -> str:
         ParticipantView,
         PrepareRoom,
         CloseRoomResult,
+        RelayClientView,
         RoomView,
         WebhookEvent,
     )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
 from palaver.admin import (
@@ -20,12 +21,13 @@ from palaver.admin import (
     RoomsApi,
 )
 from palaver.admin.open_rooms import OpenRoomsApi
+from palaver.admin.relay_clients import RelayClientsApi
 from palaver.admin.room_state import RoomStateApi
 from palaver.features.recording.feature import Recordings
 from palaver.node.cluster_admin import GossipClusterAdmin, MajoritySource, NatsClusterAdmin, StatusSource
 from palaver.node.event_delivery import event_order_operations
 from palaver.node.gossip_membership import GossipMembership
-from palaver.node.report import node_report, node_view
+from palaver.node.report import describe_relay_client, node_report, node_view
 from palaver.sharing.owner_requests import RequestHandler
 
 if TYPE_CHECKING:
@@ -72,6 +74,9 @@ def create_admin(node: NodeParts) -> NodeAdminService:
     )
     events = EventsApi(sessions.rooms, webhooks, nodes)
     refusals = RefusedJoinsApi(plane.refused_joins.recent, nodes)
+    relay = node.relay_doors.context
+    relay_clients = RelayClientsApi(relay.sockets, partial(describe_relay_client, relay), nodes)
+    client_lists = (refusals.list_operation, relay_clients.list_operation)
     agents = AgentsApi(administration, sessions)
     feature_operations = (
         *InvitationsApi(administration).operations,
@@ -82,7 +87,7 @@ def create_admin(node: NodeParts) -> NodeAdminService:
     # A node without a cluster gets no requests of other nodes.
     handle_request: RequestHandler = lambda request, reply: reply(503, b"")  # noqa: E731
     if nodes is not None:
-        node_queries = (node_api.list_operation, refusals.list_operation, *events.internal_operations)
+        node_queries = (node_api.list_operation, *client_lists, *events.internal_operations)
         event_order = () if webhooks is None else event_order_operations(webhooks.order)
         operations = (*room_api.operations, *feature_operations, *node_queries, *event_order, *internal_operations)
         handle_request = RequestExecutor(
@@ -102,7 +107,7 @@ def create_admin(node: NodeParts) -> NodeAdminService:
         *bans.operations,
         *drain.operations,
         *events.operations,
-        refusals.list_operation,
+        *client_lists,
         *feature_operations,
         *finished.operations,
         *node_api.operations,

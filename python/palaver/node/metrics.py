@@ -6,11 +6,14 @@ import platform
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from functools import cache
+from itertools import product
 from typing import TYPE_CHECKING, Any, Final, get_args
 
+from palaver.admin.relay_clients import Door
 from palaver.cluster import ClusterMember
 from palaver.core import Status
 from palaver.core.events import Member
+from palaver.doors.relay.socket import RelayContext
 from palaver.gateway import ClientGateway
 from palaver.node.agents import AgentDispatcher
 from palaver.node.cluster_rooms import RoomRouterDriver
@@ -71,6 +74,8 @@ def metric_sources(node: NodeParts) -> dict[str, MetricSource]:
     sources: dict[str, MetricSource] = {
         "gateway": lambda: gateway_metrics(node.gateway),
         "signaling": lambda: signaling_metrics(node.plane),
+        "anonymous": lambda: anonymous_metrics(node.plane),
+        "relay": lambda: relay_metrics(node.relay_doors.context),
         "records": lambda: record_metrics(node.plane),
         "media": lambda: media_metrics(node.media),
         "connections": lambda: [connection_outcomes(node), *counters("media", {"moves": (reachability.moves, moves)})],
@@ -226,6 +231,34 @@ def signaling_metrics(plane: SignalingPlane) -> list[Metric]:
             {(): messages.join_seconds},
         ),
         _labelled_counter("faults_injected", "Faults injected for tests.", sessions.faults.injected, "fault"),
+    ]
+
+
+def anonymous_metrics(plane: SignalingPlane) -> list[Metric]:
+    count = sum(room.dispatcher.anonymous_count for room in plane.sessions.rooms.values())
+    refusals = "Refused joins, handshakes and messages of anonymous clients, by the setting in the group anonymous."
+    return [
+        *gauges("anonymous", {"participants": (count, "Number of anonymous participants in all rooms.")}),
+        _labelled_counter("anonymous_refusals", refusals, plane.anonymous.refusals, "setting"),
+    ]
+
+
+def relay_metrics(context: RelayContext) -> list[Metric]:
+    """Return the metrics of the doors for PeerJS and y-webrtc."""
+    doors: tuple[str, ...] = get_args(Door)
+    clients: dict[tuple[str, ...], float] = {(door,): context.clients[door] for door in doors}
+    names: dict[tuple[str, ...], float] = {("peerjs",): context.relay.held_names, ("y-webrtc",): context.relay.topics}
+    messages = {door: context.messages[door] for door in doors}
+    # Zeros, because alerts cannot detect the increase of a missing time series.
+    refusals: dict[tuple[str, ...], float] = dict.fromkeys(product(doors, ("forbidden", "limit", "rate_limited")), 0)
+    refusals.update(context.refusals.items())
+    expired = "Number of times that a PeerJS client was told that its messages have found no holder of an id."
+    return [
+        Metric("relay_clients", "gauge", "Number of PeerJS and y-webrtc clients.", clients, ("door",)),
+        Metric("relay_names", "gauge", "Number of distinct ids and topics of these clients.", names, ("door",)),
+        _labelled_counter("relay_messages", "Messages that these clients have sent to ids and topics.", messages, "door"),
+        *counters("relay", {"expired_messages": (context.expired, expired)}),
+        Metric("relay_refusals", "counter", "Refused clients and messages, by reason.", refusals, ("door", "reason")),
     ]
 
 

@@ -10,7 +10,9 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from palaver.admin import HealthIssueView, NodeSetupReport, NodeView
+from palaver.admin.relay_clients import RelayClient
 from palaver.cluster import ClusterMember, Vitals
+from palaver.doors.relay.socket import RelayContext
 from palaver.net.outgoing import public_proxy_variables
 from palaver.node.health import HealthReport
 from palaver.node.page_config import gateway_url
@@ -78,14 +80,14 @@ def _failing_services(node: NodeParts) -> dict[str, str]:
 
 def node_view(node: NodeParts) -> NodeView:
     """Return this node's row in the list of all nodes."""
-    vitals = node_vitals(node)
+    vitals, rooms = node_vitals(node), node.plane.sessions.rooms.values()
     settings_remarks = [HealthIssueView("remark", remark) for remark in remarks(node.live.tree)]
     return NodeView(
         id=node.name if node.cluster is None else node.cluster.node_id,
         name=node.name,
         version=VERSION,
         time=time.time(),
-        rooms=len(node.plane.sessions.rooms),
+        rooms=len(rooms),
         sessions=vitals.sessions,
         connections=len(node.gateway.table.sockets),
         load=vitals.load,
@@ -97,7 +99,17 @@ def node_view(node: NodeParts) -> NodeView:
         scarcest_resource=node.load.current.resource,
         full=node.load.current.is_full,
         pipes=0 if node.media is None else node.media.stats().get("pipes", 0),
+        anonymous=sum(room.dispatcher.anonymous_count for room in rooms),
+        data_links=sum(room.negotiation.connections.data_count for room in rooms),
+        relay_clients=len(node.relay_doors.context.sockets),
     )
+
+
+def describe_relay_client(context: RelayContext, id: int) -> RelayClient:
+    socket = context.sockets[id]
+    caller, age = socket.caller, context.table.clock() - socket.opened_at
+    identity = "" if caller.claims is None else caller.claims.identity
+    return RelayClient(socket.door, caller.application, socket.names, caller.address, identity, int(time.time() - age))
 
 
 def public_settings(settings: Settings) -> dict[str, dict[str, Any]]:

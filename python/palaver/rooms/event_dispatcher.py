@@ -15,7 +15,7 @@ from palaver.rooms.audience import Audience, DeliveryContext
 from palaver.rooms.fault_injection import FaultInjector
 from palaver.rooms.observer import API_CALLER, EXTERNAL_ACTOR
 from palaver.rooms.participant import Participant
-from palaver.rooms.rights import is_dependent
+from palaver.rooms.rights import is_anonymous, is_dependent
 from palaver.rooms.session import LogEntry, RoomLog, SignalingSession
 from palaver.rooms.term_history import renumber
 from palaver.settings import LimitSettings
@@ -100,6 +100,8 @@ class EventDispatcher:
         """Peer ids by identity. Only `add` and `remove` may change the dictionary."""
         self.uncounted: set[str] = set()
         """Peer ids of the participants who take none of the room's places."""
+        self.anonymous_count = 0
+        """Number of anonymous participants."""
         self.dependents: set[str] = set()
         """Peer ids of the participants who have joined only to serve the others. Includes `uncounted`."""
         self.message_readers = 0
@@ -129,6 +131,7 @@ class EventDispatcher:
         peer = participant.peer
         self.participants[peer] = participant
         self.peer_of[participant.identity] = peer
+        self.anonymous_count += is_anonymous(participant.identity)
         if participant.is_unlisted:
             self.audience = self.audience or Audience(self._context)
             self.audience.add(self, participant)
@@ -170,6 +173,7 @@ class EventDispatcher:
     def remove(self, participant: Participant) -> None:
         peer = participant.peer
         del self.participants[peer]
+        self.anonymous_count -= is_anonymous(participant.identity)
         if participant.is_unlisted and self.audience is not None:
             self.audience.remove(self, participant)
         self._sessions.pop(peer, None)

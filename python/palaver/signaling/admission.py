@@ -337,6 +337,7 @@ class AdmissionController:
             is_upkeep = message.method in UPKEEP_METHODS or getattr(message.params, "resume", None) is not None
             if not is_upkeep or limits.upkeep.admit(message.now):
                 self.refused["anonymous", "address"] += 1
+                limits.budget.count_refusal(refusal)
                 raise _rate_limited(limits.budget.wait_seconds(message.now), refusal)
         if message.method not in ANONYMOUS_METHODS:
             raise ProtocolError("forbidden", f"an anonymous client cannot call {message.method}", need="token")

@@ -13,8 +13,10 @@ from msgspec.structs import replace
 from harness.processes.settings import node_settings
 from harness.simulation.nodes import Cluster
 from harness.simulation.plane import SDP, Client, Refusal, Stage, make_plane
+from palaver.admin.views import participant_view, room_view
 from palaver.auth.anonymous import AnonymousAccess, AnonymousHandshake
 from palaver.features.agents.jobs import RoomJobs
+from palaver.node.metrics import anonymous_metrics
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.joins import JoinAuthorizationRequest, JoinAuthorizationResponse
@@ -359,3 +361,21 @@ def test_owner_checks_the_origin_and_successor_keeps_the_limits() -> None:
     cluster.advance(1)
     assert client.closed is not None
     assert "anonymous.origins" in client.closed[1]
+
+
+def test_operator_sees_anonymous_participants_and_the_setting_of_each_refusal() -> None:
+    stage = Stage(settings_with(rooms_per_address=1, names_per_address=2, message_bytes_per_second=1000))
+    first, second, _ = enter(stage), enter(stage), stage.enter("alice", ROOM)
+    for room in ROOM, "anonymous-other", "private":
+        with pytest.raises(Refusal):
+            enter(stage, room)
+    with pytest.raises(Refusal):
+        connect(stage, origin="https://other.example").join(ROOM, token=new_pass())
+    use_up_messages(first, "x" * 2000)
+    second.call("leave")  # passes although the address has no budget left
+    participants, refusals = (metric.samples for metric in anonymous_metrics(stage.plane))
+    settings = ("origins", "rooms", "rooms_per_address", "names_per_address", "message_bytes_per_second")
+    assert refusals == {(setting,): 1 for setting in settings} | {("messages_per_second",): 0}
+    room = stage.plane.sessions.rooms[ROOM]
+    assert participants[()] == room_view(room).anonymous == 1
+    assert [participant_view(participant).anonymous for participant in room.participants.values()] == [True, False]
