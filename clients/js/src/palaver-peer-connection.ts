@@ -42,6 +42,9 @@ export function hasBundle(sdp: string): boolean {
   return mids !== undefined && sectionsOf(sdp).every(({ mid }) => mids.includes(mid));
 }
 
+/** Ids of both peers when the node was told that their connection carries data. Outlives a replaced connection, as the node's record does. */
+const reportedData = new WeakMap<PeerAddress, string>();
+
 /** Connection to one peer. `RemotePeer` decides when to negotiate, and when to replace the connection. */
 export class PeerConnection extends Transport {
   /** Called when a received track gets or loses media, when the peer opens a data channel, and when the attempt to connect has failed. */
@@ -151,6 +154,7 @@ export class PeerConnection extends Transport {
     this.supportsScreens = /^a=content:/m.test(sdp);
     this.#fingerprint = /^a=fingerprint:.*/m.exec(sdp)?.[0] ?? "";
     if (this.#remoteSections.length > 0) this.#failureTimer ??= setTimeout(() => (this.report("failed"), this.onChange()), BLOCKED_MS);
+    if (type === "answer" && this.isConnected) this.report("connected");
   }
 
   /** Apply an offer in place of an open local one, and set the answer as local description. Reject if the connection closes. */
@@ -161,6 +165,7 @@ export class PeerConnection extends Transport {
     this.assignTracks(tracks);
     preferRedundancy(this.pc);
     await this.whileOpen(this.pc.createAnswer().then((answer) => this.setLocalDescription(answer)));
+    if (this.isConnected) this.report("connected");
   }
 
   /** Give up the open offer. The browser keeps that offer until the next description, because a rollback may stop the media. */
@@ -236,12 +241,23 @@ export class PeerConnection extends Transport {
     }
   }
 
-  /** Send the outcome of the attempt to connect to the node, for its metrics and health. A success is final. */
+  /** Tell the node the outcome of the attempt to connect, and whether the connection carries data. A success is final. */
   report(outcome: "connected" | "failed"): void {
-    if (this.#reported === outcome || this.#reported === "connected") return;
-    this.#reported = outcome;
+    const isNews = this.#reported !== outcome && this.#reported !== "connected";
+    if (isNews) this.#reported = outcome;
     if (outcome === "connected") clearTimeout(this.#failureTimer);
-    this.client.call("networkQuality", { peer: this.address.to, connection: outcome }).catch(() => {}); // the peer may have left
+    const { transport, to: peer } = this.address;
+    const data = this.#hasData ? `${this.client.you?.peer} ${peer}` : "";
+    const isDataNews = outcome === "connected" && data !== (reportedData.get(this.address) ?? "");
+    if (isDataNews) reportedData.set(this.address, data);
+    const report = { peer, ...(isNews && { connection: outcome }), ...(isDataNews && { transport, hasData: !!data }) };
+    if (isNews || isDataNews) this.client.call("networkQuality", report).catch(() => {}); // the peer may have left
+  }
+
+  /** Whether the latest answer has accepted a section for data channels. */
+  get #hasData(): boolean {
+    const answer = [this.pc.currentLocalDescription, this.pc.currentRemoteDescription].find((description) => description?.type === "answer");
+    return partsOf(answer?.sdp ?? "").some((part) => part.startsWith("m=application") && sectionsOf(part).length > 0);
   }
 
   /** Call `onSilence` once the peer has sent neither media nor ICE checks for `PEER_SILENT_MS`. Further calls have no effect. */

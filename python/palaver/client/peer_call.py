@@ -134,6 +134,8 @@ class PeerCall:
         """State that `on_state` has got last."""
         self._reported = ""
         """Outcome that the node has been told last: "connected", "failed" or an empty string."""
+        self._reported_data: tuple[str, ...] = ()
+        """Ids of both peers when the node was told that their connection carries data. A new session needs a new report."""
         self._failure_timer: asyncio.TimerHandle | None = None
         self._open_connection()
 
@@ -486,6 +488,8 @@ class PeerCall:
         self._media.check_blocked()
         self.expects_media |= bool(self._active_transceivers())
         self._wants_data |= self.carries_data
+        if self.state == "connected":
+            self._report("connected")
         self.on_data_change()
         await self.trickle([])
 
@@ -533,14 +537,20 @@ class PeerCall:
         return MediaEnded(f"the call with {self.peer} {outcome}" + (self._problem and f": {self._problem}"))
 
     def _report(self, outcome: str) -> None:
-        """Send the outcome of the attempt to connect to the node, for its metrics and health. A success is final."""
+        """Tell the node the outcome of the attempt to connect, and whether the connection carries data. A success is final."""
+        client, news = self._media.client, dict[str, Any]()
+        if self._reported not in (outcome, "connected"):
+            self._reported = news["connection"] = outcome
+        data = (client.room.you.id, self.peer) if self.carries_data else ()
+        if outcome == "connected" and data != self._reported_data:
+            self._reported_data = data
+            news |= {"transport": self.transport, "hasData": bool(data)}
 
         async def send() -> None:
             with suppress(ClientError):  # the peer has left, or the node is busy
-                await self._media.client.call("networkQuality", peer=self.peer, connection=outcome)
+                await client.call("networkQuality", peer=self.peer, **news)
 
-        if self._reported not in (outcome, "connected"):
-            self._reported = outcome
+        if news:
             self._media.spawn(send(), f"report of the call with {self.peer}")
 
     def _may_send(self, kind: str, is_screen: bool) -> bool:

@@ -28,7 +28,8 @@ async def report_quality(client: SignalingClient, connections: Callable[[], Sequ
     before, reported = Counter[str](), None
     for measurement in count():
         await asyncio.sleep(MEASURE_SECONDS)
-        reports = [await pc.getStats() for pc in connections() if pc.connectionState == "connected"]
+        with_media = (pc for pc in connections() if pc.getTransceivers())  # data channels have no statistics of loss
+        reports = [await pc.getStats() for pc in with_media if pc.connectionState == "connected"]
         entries: list[Any] = [entry for report in reports for entry in report.values()]
         totals = Counter[str]()
         for entry in entries:
