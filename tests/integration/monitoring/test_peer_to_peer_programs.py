@@ -13,7 +13,9 @@ from harness.processes.formation import wait_until_formed
 from harness.processes.node import RunningNode, running_node
 from harness.suite.waiting import wait_until
 from integration.admin.test_js_server import ask as ask_javascript
+from integration.client.test_client_channels import meeting, open_channels
 from integration.doors.test_relay_doors import OPEN, doors, offer, receive
+from palaver.client import TestTone
 from palaver.server import AsyncAdmin
 
 PARTS = {"http": {"admin_token": ADMIN_TOKEN}, "media": {"embedded": False}}
@@ -44,7 +46,6 @@ async def test_metrics_count_the_clients_names_messages_and_refusals_of_both_doo
             'refusals_total{door="peerjs",reason="limit"}': 1,
             'refusals_total{door="peerjs",reason="forbidden"}': 1,
         }
-        await alice.send_json(offer("nobody", payload="x" * 10))
         for _ in range(20 * int(node.node.settings.anonymous.messages_per_second) + 100):
             await alice.send_str('{"type":"HEARTBEAT"}')
         await wait_until(lambda: not node.node._parts.relay_doors.context.clients["peerjs"])
@@ -89,3 +90,23 @@ async def test_admin_clients_list_and_filter_the_relay_clients_of_all_nodes() ->
         views = (await admin.call("GET", "nodes", cluster=True))["about"]
         assert {view["name"]: view["relayClients"] for view in views} == {"a": 1, "b": 2}
         assert (await nodes[0].ask("/v1/relay-clients?door=other")).status == 400
+
+
+async def test_python_clients_report_their_data_connections_and_no_quality_without_media(monkeypatch) -> None:
+    monkeypatch.setattr("palaver.client.quality_reports.MEASURE_SECONDS", 0.01)
+    async with meeting() as call:
+        ada, ben = await call.pair()
+        room = call.node.node.plane.sessions.rooms["r"]
+        connections = room.negotiation.connections
+        await open_channels(ada, ben)
+        await wait_until(lambda: connections.data_count == 1)
+
+        cleo, dora = await call.join("cleo"), await call.join("dora")
+        dora.client.answer_calls(lambda call: [])
+        await (await cleo.client.call_peer(dora.id, [TestTone()])).connected()
+        await wait_until(lambda: room.participants[cleo.id].quality.score is not None)
+        assert [room.participants[member.id].history for member in (ada, ben)] == [None, None]
+        with_media = connections.find("p2p", cleo.id, dora.id)
+        assert not with_media.has_data
+        await open_channels(cleo, dora, name="later")
+        await wait_until(lambda: with_media.has_data)
