@@ -94,8 +94,8 @@ function row({ name, id, version, rooms, sessions, connections, load, lagMs, dra
     build("td", {}, build("span", { class: "state", "data-state": state }, isSilent ? "no answer" : (STATES[state] ?? state))),
     build("td", {}, region || "–", Boolean(zone) && caption([zone])),
     number(isKnown ? (rooms ?? 0) : null),
-    number(isKnown ? (sessions ?? 0) : null, "", anonymous ? `${anonymous.toLocaleString("en")} anonymous` : ""),
-    number(isKnown ? (connections ?? 0) : null, "", relayClients ? `${relayClients.toLocaleString("en")} PeerJS, y-webrtc` : ""),
+    number(isKnown ? (sessions ?? 0) : null, "", anonymous ? `${anonymous.toLocaleString("en")}\u00a0anonymous` : ""),
+    number(isKnown ? (connections ?? 0) : null, "", relayClients ? `${relayClients.toLocaleString("en")} PeerJS, y\u2011webrtc` : ""),
     number(isKnown ? (pipes ?? 0) : null),
     build(
       "td",

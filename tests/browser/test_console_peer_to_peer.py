@@ -12,7 +12,7 @@ from integration.doors.test_relay_doors import doors
 
 MARKUP = "<img src=x onerror=alert(1)>"
 JOIN = """async (url) => {
-  const { Palaver, callOf } = await import("/palaver-media.js").then(async (media) => ({ ...media, ...(await import("/palaver.js")) }));
+  const [{ Palaver }, { callOf }] = await Promise.all([import("/palaver.js"), import("/palaver-media.js")]);
   const client = new Palaver(url);
   await client.join({ room: "anonymous-chess", anonymous: true });
   await new Promise((resolve) => callOf(client).channel("moves").on("open", resolve));
@@ -21,13 +21,13 @@ JOIN = """async (url) => {
 
 async def test_console_shows_data_connections_anonymous_participants_and_relay_clients(browser: Browser) -> None:
     async with (
-        node_of_an_operator(anonymous={"origins": ("*",)}) as node,
+        node_of_an_operator(demo=True, anonymous={"origins": ("*",)}) as node,
         doors(node.url) as door,
         await browser.new_context() as context,
     ):
         players = [await context.new_page() for _ in range(2)]
         for player in players:
-            await player.goto(f"{node.http}/livez")
+            await player.goto(node.http)
         await asyncio.gather(*(player.evaluate(JOIN, node.url) for player in players))
         await wait_until(lambda: node.node.plane.sessions.rooms["anonymous-chess"].negotiation.connections.data_count)
         _sockets = [
@@ -46,10 +46,6 @@ async def test_console_shows_data_connections_anonymous_participants_and_relay_c
             rows = page.locator("#relay-rows tr")
             await expect(rows).to_contain_text([MARKUP, "garden", "and 2 more topics"])
             await expect(rows.first).to_contain_text("<b>game</b>")
-            await page.screenshot(path="/tmp/ops/wide.png", full_page=True)  # TEMP
-            await page.set_viewport_size({"width": 380, "height": 800})  # TEMP
-            await page.click("#back")  # TEMP
-            await page.screenshot(path="/tmp/ops/narrow.png", full_page=True)  # TEMP
             await page.get_by_label("Search PeerJS and y-webrtc clients").fill("EXAMPLE/4")
             await expect(rows).to_contain_text(["notes.example/4"])
             await expect(rows).to_have_count(1)

@@ -102,7 +102,9 @@ class RelayClientsApi:
 
 
 def _matches(client: RelayClient, needle: str) -> bool:
-    return any(needle in text.casefold() for text in (client.application, client.identity, client.address, *client.names))
+    return any(
+        needle in text.casefold() for text in (client.application, client.identity, client.address, *client.names)
+    )
 
 
 def _view(client: RelayClient, id: str, needle: str, node: NodeRef | None) -> RelayClientView:

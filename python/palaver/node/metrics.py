@@ -256,7 +256,9 @@ def relay_metrics(context: RelayContext) -> list[Metric]:
     return [
         Metric("relay_clients", "gauge", "Number of PeerJS and y-webrtc clients.", clients, ("door",)),
         Metric("relay_names", "gauge", "Number of distinct ids and topics of these clients.", names, ("door",)),
-        _labelled_counter("relay_messages", "Messages that these clients have sent to ids and topics.", messages, "door"),
+        _labelled_counter(
+            "relay_messages", "Messages that these clients have sent to ids and topics.", messages, "door"
+        ),
         *counters("relay", {"expired_messages": (context.expired, expired)}),
         Metric("relay_refusals", "counter", "Refused clients and messages, by reason.", refusals, ("door", "reason")),
     ]

@@ -154,6 +154,13 @@ class Admin:
         """
         return self._get_all_pages("mixes", "mixes", {"cluster": "true", **to_fields(filters)})
 
+    def relay_clients(self, **filters: Unpack[types.RelayClientFilters]) -> list[types.RelayClientView]:
+        """Return the PeerJS and y-webrtc clients of all nodes. Filters: `door`, `search`.
+
+        Raise PartialListWarning if a silent node's part is missing.
+        """
+        return self._get_all_pages("relay-clients", "clients", {"cluster": "true", **to_fields(filters)})
+
     def _get_all_pages(self, path: str, field: str, query: dict[str, Any]) -> list[Any]:
         items: list[Any] = []
         silent: dict[str, types.NodeRef] = {}

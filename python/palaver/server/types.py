@@ -628,6 +628,8 @@ class RoomView(TypedDict):
     """Number of recorders, which are among `participants`."""
     dependents: NotRequired[int]
     """Number of agents and recorders, which are among `participants`."""
+    anonymous: NotRequired[int]
+    """Number of anonymous participants, who are among `participants`."""
     links: NotRequired[int]
     """Number of direct connections between participants."""
     dataLinks: NotRequired[int]
@@ -690,6 +692,8 @@ class ParticipantView(TypedDict):
     """Number of the room's changes. Only in answers for LiveKit's API."""
     dataLinks: NotRequired[int]
     """Number of `links` that carry data channels."""
+    anonymous: NotRequired[bool]
+    """Whether the participant has neither a token nor an invitation."""
 
 
 class BanView(TypedDict):
@@ -746,6 +750,29 @@ class DeleteRecordingResult(TypedDict):
     """Nodes whose parts no answering node has. They delete their files when they return."""
     remaining: NotRequired[list[RemainingObject]]
     """Uploaded objects that may still exist."""
+
+
+class RelayClientView(TypedDict):
+    """WebSocket of a PeerJS or y-webrtc client."""
+
+    id: str
+    """Position in the list."""
+    door: str
+    """`peerjs` or `y-webrtc`."""
+    application: str
+    """Room of the token, or else PeerJS's `key` or y-webrtc's path."""
+    names: list[str]
+    """PeerJS id, or up to 20 topics with matches of `search` first."""
+    nameCount: int
+    """Number of all ids or topics of the client."""
+    address: str
+    """IP address of the client. Behind a proxy, it requires `gateway.trusted_proxies`."""
+    connectedAt: int
+    """Seconds since the Unix epoch."""
+    identity: NotRequired[str]
+    """Identity of the token. Omitted for an anonymous client."""
+    node: NotRequired[NodeRef]
+    """Node of the client. Omitted without a cluster."""
 
 
 class ChangedFlagResult(TypedDict):
@@ -1024,6 +1051,15 @@ class RecordingOptions(TypedDict):
     """`agent`: agents left, all others right. `alternate`: participants left and right in turn."""
     labels: NotRequired[bool]
     """Whether the tiles show names."""
+
+
+class RelayClientFilters(TypedDict):
+    limit: NotRequired[int]
+    """Maximum number of items."""
+    door: NotRequired[Literal["peerjs", "y-webrtc"] | None]
+    """Only the clients of this door."""
+    search: NotRequired[str]
+    """Part of an id, topic, application, identity or address, ignoring case."""
 
 
 class RetryRecordingOptions(TypedDict):

@@ -28,7 +28,8 @@ async def nonzero_metrics(node: RunningNode, prefix: str) -> dict[str, float]:
 
 async def test_metrics_count_the_clients_names_messages_and_refusals_of_both_doors(monkeypatch) -> None:
     monkeypatch.setattr("palaver.sharing.names.directory.WAIT_SECONDS", 0)
-    async with running_node(anonymous=OPEN | {"names_per_address": 4}, **PARTS) as node, doors(node.url) as door:
+    limits = {"names_per_address": 4, "message_bytes_per_second": 100}
+    async with running_node(anonymous=OPEN | limits, **PARTS) as node, doors(node.url) as door:
         alice = await door.peer("alice")
         await alice.send_json(offer("nobody"))
         assert (await receive(alice))["type"] == "EXPIRE"
@@ -46,13 +47,13 @@ async def test_metrics_count_the_clients_names_messages_and_refusals_of_both_doo
             'refusals_total{door="peerjs",reason="limit"}': 1,
             'refusals_total{door="peerjs",reason="forbidden"}': 1,
         }
-        for _ in range(20 * int(node.node.settings.anonymous.messages_per_second) + 100):
-            await alice.send_str('{"type":"HEARTBEAT"}')
-        await wait_until(lambda: not node.node._parts.relay_doors.context.clients["peerjs"])
+        await alice.send_json({"type": "HEARTBEAT", "payload": "x" * 30_000})  # overdraws the budget for minutes
+        await alice.send_json({"type": "HEARTBEAT"})
+        assert (await receive(alice))["type"] == "ERROR"
         assert await nonzero_metrics(node, "palaver_anonymous_refusals_total") == {
             '{setting="names_per_address"}': 1,
             '{setting="origins"}': 1,
-            '{setting="messages_per_second"}': 1,
+            '{setting="message_bytes_per_second"}': 1,
         }
 
 

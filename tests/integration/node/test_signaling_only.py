@@ -24,6 +24,7 @@ MEMBER = ("cluster.enabled=true", "cluster.port=0")
 PAGES = (
     *("/metrics?workers=all", "/livez", "/readyz", "/console", "/v1/openapi.json", "/v1/node", "/v1/nodes"),
     *("/v1/rooms", "/v1/rooms/call/participants", "/v1/rooms/call/log", "/v1/sessions", "/v1/mixes"),
+    "/v1/relay-clients",
 )
 
 

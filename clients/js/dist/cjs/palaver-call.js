@@ -272,7 +272,8 @@ class Call extends palaver_emitter_js_1.Emitter {
         this.#cleanups.push(() => clearInterval(timer));
     }
     async #reportQuality(meter) {
-        const reports = await Promise.all(this.connections.map((pc) => pc.getStats()));
+        const withMedia = this.connections.filter((pc) => pc.getTransceivers().length > 0);
+        const reports = await Promise.all(withMedia.map((pc) => pc.getStats()));
         const report = (0, palaver_stats_js_1.qualityReport)(meter.read(reports, this.#trackOwners()), reports);
         const steps = [report.lossUp * 50, report.lossDown * 50, (report.rttMs ?? 0) / 100, performance.now() / REPEAT_MS].map(Math.round);
         const coarse = [this.client.you?.peer, report.relay, steps].join();

@@ -57,7 +57,7 @@ export declare class PeerConnection extends Transport {
     addSections(sources: Source[]): boolean;
     /** Give each sender the track of its source, or none. */
     assignTracks(tracks: Map<Source, MediaStreamTrack>): void;
-    /** Send the outcome of the attempt to connect to the node, for its metrics and health. A success is final. */
+    /** Tell the node the outcome of the attempt to connect, and whether the connection carries data. A success is final. */
     report(outcome: "connected" | "failed"): void;
     /** Call `onSilence` once the peer has sent neither media nor ICE checks for `PEER_SILENT_MS`. Further calls have no effect. */
     watchForSilence(onSilence: () => void): void;

@@ -16,6 +16,7 @@ function hasBundle(sdp) {
     const mids = /^a=group:BUNDLE (.+)/m.exec(sdp)?.[1]?.split(" ");
     return mids !== undefined && sectionsOf(sdp).every(({ mid }) => mids.includes(mid));
 }
+const reportedData = new WeakMap();
 class PeerConnection extends palaver_call_js_1.Transport {
     address;
     isBundled;
@@ -96,6 +97,8 @@ class PeerConnection extends palaver_call_js_1.Transport {
         this.#fingerprint = /^a=fingerprint:.*/m.exec(sdp)?.[0] ?? "";
         if (this.#remoteSections.length > 0)
             this.#failureTimer ??= setTimeout(() => (this.report("failed"), this.onChange()), palaver_call_js_1.BLOCKED_MS);
+        if (type === "answer" && this.isConnected)
+            this.report("connected");
     }
     async answer(sdp, tracks) {
         this.hold();
@@ -104,6 +107,8 @@ class PeerConnection extends palaver_call_js_1.Transport {
         this.assignTracks(tracks);
         (0, palaver_audio_js_1.preferRedundancy)(this.pc);
         await this.whileOpen(this.pc.createAnswer().then((answer) => this.setLocalDescription(answer)));
+        if (this.isConnected)
+            this.report("connected");
     }
     withdrawOffer() {
         this.#isWithdrawn = true;
@@ -162,12 +167,23 @@ class PeerConnection extends palaver_call_js_1.Transport {
         }
     }
     report(outcome) {
-        if (this.#reported === outcome || this.#reported === "connected")
-            return;
-        this.#reported = outcome;
+        const isNews = this.#reported !== outcome && this.#reported !== "connected";
+        if (isNews)
+            this.#reported = outcome;
         if (outcome === "connected")
             clearTimeout(this.#failureTimer);
-        this.client.call("networkQuality", { peer: this.address.to, connection: outcome }).catch(() => { });
+        const { transport, to: peer } = this.address;
+        const data = this.#hasData ? `${this.client.you?.peer} ${peer}` : "";
+        const isDataNews = outcome === "connected" && data !== (reportedData.get(this.address) ?? "");
+        if (isDataNews)
+            reportedData.set(this.address, data);
+        const report = { peer, ...(isNews && { connection: outcome }), ...(isDataNews && { transport, hasData: !!data }) };
+        if (isNews || isDataNews)
+            this.client.call("networkQuality", report).catch(() => { });
+    }
+    get #hasData() {
+        const answer = [this.pc.currentLocalDescription, this.pc.currentRemoteDescription].find((description) => description?.type === "answer");
+        return partsOf(answer?.sdp ?? "").some((part) => part.startsWith("m=application") && sectionsOf(part).length > 0);
     }
     watchForSilence(onSilence) {
         let [previous, heardAt] = [0, performance.now()];

@@ -951,6 +951,8 @@ export interface ParticipantView {
     version?: number | undefined;
     /** Number of `links` that carry data channels. */
     dataLinks?: number | undefined;
+    /** Whether the participant has neither a token nor an invitation. */
+    anonymous?: boolean | undefined;
 }
 /** @deprecated Use `ProducerPauseFlags`. */
 export interface PauseBits extends ProducerPauseFlags {
@@ -1215,6 +1217,27 @@ export interface RefreshTokenResult {
     /** Current permissions in the room, as in `youRole`. */
     grants?: Record<string, unknown> | null | undefined;
 }
+/** WebSocket of a PeerJS or y-webrtc client. */
+export interface RelayClientView {
+    /** Position in the list. */
+    id: string;
+    /** `peerjs` or `y-webrtc`. */
+    door: string;
+    /** Room of the token, or else PeerJS's `key` or y-webrtc's path. */
+    application: string;
+    /** PeerJS id, or up to 20 topics with matches of `search` first. */
+    names: string[];
+    /** Number of all ids or topics of the client. */
+    nameCount: number;
+    /** IP address of the client. Behind a proxy, it requires `gateway.trusted_proxies`. */
+    address: string;
+    /** Seconds since the Unix epoch. */
+    connectedAt: number;
+    /** Identity of the token. Omitted for an anonymous client. */
+    identity?: string | undefined;
+    /** Node of the client. Omitted without a cluster. */
+    node?: NodeRef | null | undefined;
+}
 export interface RelayDeliveryResult {
     delivered: boolean;
 }
@@ -1393,6 +1416,8 @@ export interface RoomView {
     recorders?: number | undefined;
     /** Number of agents and recorders, which are among `participants`. */
     dependents?: number | undefined;
+    /** Number of anonymous participants, who are among `participants`. */
+    anonymous?: number | undefined;
     /** Number of direct connections between participants. */
     links?: number | undefined;
     /** Number of `links` that carry data channels. */

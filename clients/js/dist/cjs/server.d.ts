@@ -11,7 +11,7 @@
  * WebCrypto and fetch: Node, Deno, Bun and workers.
  */
 import { PalaverError } from "./palaver-errors.js";
-import type { BanBody, BanResult, BanView, ChangeRoomSettings, CreateInvitation, Invitation, RevokeInvitationResult, JoinAuthorizationRequest, KickUser, KickUserResult, LockRoom, MuteResult, MuteTarget, ParticipantView, PreparedRoomView, PrepareRoom, CloseRoomResult, RoomView, RoomVersionResult, WebhookEvent, Mix, Mp4Options } from "./protocol.js";
+import type { BanBody, BanResult, BanView, ChangeRoomSettings, CreateInvitation, Invitation, RevokeInvitationResult, JoinAuthorizationRequest, KickUser, KickUserResult, LockRoom, MuteResult, MuteTarget, ParticipantView, PreparedRoomView, PrepareRoom, CloseRoomResult, RoomView, RoomVersionResult, WebhookEvent, Mix, Mp4Options, RelayClientView } from "./protocol.js";
 export type * from "./protocol.js";
 /** Clock skew that is tolerated when the validity period of a token or webhook is checked, in seconds. */
 export declare const LEEWAY_SECONDS = 60;
@@ -194,6 +194,11 @@ export declare class Admin {
         id?: string;
         unmixed?: boolean;
     }): Promise<Mix[]>;
+    /** Return the PeerJS and y-webrtc clients of all nodes. `search` is part of an id, topic, application, identity or address. */
+    relayClients(filters?: {
+        door?: "peerjs" | "y-webrtc";
+        search?: string;
+    }): Promise<RelayClientView[]>;
     /** Return the bans of the cluster. */
     bans(): Promise<BanView[]>;
     /** Ban an identity from one `room` or all, for `ttlS` seconds or permanently, and end its sessions there. */

@@ -161,6 +161,9 @@ class Admin {
     async mixes({ unmixed, ...filters } = {}) {
         return this.#listAll("mixes", "mixes", { cluster: "true", ...filters, ...(unmixed && { unmixed: "true" }) });
     }
+    async relayClients(filters = {}) {
+        return this.#listAll("relay-clients", "clients", { cluster: "true", ...filters });
+    }
     async bans() {
         return this.#listAll("bans", "bans");
     }

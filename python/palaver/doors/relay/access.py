@@ -46,6 +46,12 @@ class Caller:
     claims: Claims | None = None
     """Claims of the token; None for an anonymous client."""
 
+    def refuse_rate(self, refusal: str) -> ProtocolError:
+        """Count a refusal of `budget.charge`, and return its error."""
+        if isinstance(self.budget, AddressBudget):
+            self.budget.count_refusal(refusal)
+        return ProtocolError("rate_limited", refusal)
+
 
 class RelayAccess:
     """Checks of a client at its handshake and while it stays. Each raises ProtocolError with the cause of a refusal."""
@@ -101,11 +107,13 @@ class RelayAccess:
         """Check that an anonymous client's address may have `more` further names."""
         limit = self._plane.anonymous.settings.names_per_address
         if caller.claims is None and caller.budget.names + more > limit:
+            self._plane.anonymous.refusals["names_per_address"] += 1
             raise ProtocolError("limit", f"anonymous.names_per_address allows this address {limit} ids and topics")
 
     def _check_origins(self, origins: Sequence[str]) -> None:
         anonymous = self._plane.anonymous
         if not anonymous.allows_origin(origins):
+            anonymous.refusals["origins"] += 1
             cause = WRONG_ORIGIN if anonymous.settings.origins else SWITCHED_OFF
             raise ProtocolError("forbidden", f"the client has no token, and {cause}", need="anonymous")
 
@@ -134,7 +142,7 @@ class RelayAccess:
 
 def _charged(caller: Caller, now: float) -> Caller:
     if (refusal := caller.budget.charge(0, now)) is not None:
-        raise ProtocolError("rate_limited", refusal)
+        raise caller.refuse_rate(refusal)
     return caller
 
 

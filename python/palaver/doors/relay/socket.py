@@ -113,7 +113,7 @@ class RelaySocket(WebSocketConnection):
             if not self.is_open:
                 return
             if (refusal := charge(len(message), now)) is not None:
-                return self.refuse(ProtocolError("rate_limited", refusal))
+                return self.refuse(self.caller.refuse_rate(refusal))
             try:
                 self._handle(message)
             except ProtocolError as error:

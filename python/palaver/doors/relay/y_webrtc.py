@@ -89,7 +89,7 @@ class YWebrtcSocket(RelaySocket):
     def _charge_extra(self, messages: int, size: int) -> None:
         for _ in range(messages):
             if (refusal := self.caller.budget.charge(size, self._table.clock())) is not None:
-                raise ProtocolError("rate_limited", refusal)
+                raise self.caller.refuse_rate(refusal)
 
     def _subscribe(self, topics: Sequence[str]) -> None:
         added = set(topics) - self._topics

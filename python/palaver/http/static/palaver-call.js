@@ -326,7 +326,8 @@ export class Call extends Emitter {
     }
     /** Report the quality to the node after a noticeable change. A large audience must not send a request for each measurement. */
     async #reportQuality(meter) {
-        const reports = await Promise.all(this.connections.map((pc) => pc.getStats()));
+        const withMedia = this.connections.filter((pc) => pc.getTransceivers().length > 0); // data channels have no statistics of loss
+        const reports = await Promise.all(withMedia.map((pc) => pc.getStats()));
         const report = qualityReport(meter.read(reports, this.#trackOwners()), reports);
         const steps = [report.lossUp * 50, report.lossDown * 50, (report.rttMs ?? 0) / 100, performance.now() / REPEAT_MS].map(Math.round);
         const coarse = [this.client.you?.peer, report.relay, steps].join();

@@ -19,6 +19,8 @@ export function hasBundle(sdp) {
     const mids = /^a=group:BUNDLE (.+)/m.exec(sdp)?.[1]?.split(" ");
     return mids !== undefined && sectionsOf(sdp).every(({ mid }) => mids.includes(mid));
 }
+/** Ids of both peers when the node was told that their connection carries data. Outlives a replaced connection, as the node's record does. */
+const reportedData = new WeakMap();
 /** Connection to one peer. `RemotePeer` decides when to negotiate, and when to replace the connection. */
 export class PeerConnection extends Transport {
     address;
@@ -123,6 +125,8 @@ export class PeerConnection extends Transport {
         this.#fingerprint = /^a=fingerprint:.*/m.exec(sdp)?.[0] ?? "";
         if (this.#remoteSections.length > 0)
             this.#failureTimer ??= setTimeout(() => (this.report("failed"), this.onChange()), BLOCKED_MS);
+        if (type === "answer" && this.isConnected)
+            this.report("connected");
     }
     /** Apply an offer in place of an open local one, and set the answer as local description. Reject if the connection closes. */
     async answer(sdp, tracks) {
@@ -132,6 +136,8 @@ export class PeerConnection extends Transport {
         this.assignTracks(tracks);
         preferRedundancy(this.pc);
         await this.whileOpen(this.pc.createAnswer().then((answer) => this.setLocalDescription(answer)));
+        if (this.isConnected)
+            this.report("connected");
     }
     /** Give up the open offer. The browser keeps that offer until the next description, because a rollback may stop the media. */
     withdrawOffer() {
@@ -198,14 +204,26 @@ export class PeerConnection extends Transport {
             void assignTrack(transceiver.sender, (isSending && track) || null).catch(() => { }); // closed in the meantime
         }
     }
-    /** Send the outcome of the attempt to connect to the node, for its metrics and health. A success is final. */
+    /** Tell the node the outcome of the attempt to connect, and whether the connection carries data. A success is final. */
     report(outcome) {
-        if (this.#reported === outcome || this.#reported === "connected")
-            return;
-        this.#reported = outcome;
+        const isNews = this.#reported !== outcome && this.#reported !== "connected";
+        if (isNews)
+            this.#reported = outcome;
         if (outcome === "connected")
             clearTimeout(this.#failureTimer);
-        this.client.call("networkQuality", { peer: this.address.to, connection: outcome }).catch(() => { }); // the peer may have left
+        const { transport, to: peer } = this.address;
+        const data = this.#hasData ? `${this.client.you?.peer} ${peer}` : "";
+        const isDataNews = outcome === "connected" && data !== (reportedData.get(this.address) ?? "");
+        if (isDataNews)
+            reportedData.set(this.address, data);
+        const report = { peer, ...(isNews && { connection: outcome }), ...(isDataNews && { transport, hasData: !!data }) };
+        if (isNews || isDataNews)
+            this.client.call("networkQuality", report).catch(() => { }); // the peer may have left
+    }
+    /** Whether the latest answer has accepted a section for data channels. */
+    get #hasData() {
+        const answer = [this.pc.currentLocalDescription, this.pc.currentRemoteDescription].find((description) => description?.type === "answer");
+        return partsOf(answer?.sdp ?? "").some((part) => part.startsWith("m=application") && sectionsOf(part).length > 0);
     }
     /** Call `onSilence` once the peer has sent neither media nor ICE checks for `PEER_SILENT_MS`. Further calls have no effect. */
     watchForSilence(onSilence) {
