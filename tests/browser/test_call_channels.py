@@ -7,9 +7,14 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from aiohttp import web
+from aiohttp.test_utils import TestServer
 
 from harness import browsers
 from harness.browsers.meeting_page import Meeting
+from harness.processes.node import running_node
+from harness.programs.npm import installed, link_client, run
+from harness.suite.suites import for_soak
 from harness.suite.waiting import TIMEOUT_SECONDS
 
 SCRIPTS = [(Path(browsers.__file__).parent / name).read_text("utf-8") for name in ("peer_calls.js", "channels.js")]
@@ -33,7 +38,7 @@ CASES: Cases = {
         """const [anna, ben] = await pair();
         const expectEvents = (count) => until(() => anna.events.length >= count);
         const cleo = await chatter(await join("cleo"), "other");
-        await until(() => cleo.call.connections.every(({ connectionState }) => connectionState === "connected"));
+        await until(() => anna.call.connections[1]?.connectionState === "connected");
         const early = await failure(anna.chat.send("", { to: [cleo.id] }));
         cleo.call.channel("chat");
         await expectEvents(2);
@@ -118,7 +123,7 @@ CASES: Cases = {
         const client = await join("stan");
         const stan = plainPeer(client, anna.id);
         let [bytes, isTaken] = [0, false];
-        stan.pc.createDataChannel("chat", { protocol: "palaver/1 0123456789abcdef" });
+        stan.own = stan.pc.createDataChannel("chat", { protocol: "palaver/1 0123456789abcdef" });
         stan.pc.ondatachannel = ({ channel }) => (channel.onmessage = ({ data }) => (bytes += data.byteLength - 5));
         await stan.offer();
         await until(() => anna.events.length === 2);
@@ -178,7 +183,7 @@ SLOW_CASES: Cases = {
         """const [anna, ben] = await pair();
         await Promise.all([join("bot"), join("otto", { role: "observer" }).then((client) => startCall(client))]);
         let offers = 0;
-        ben.client.on("transportOffer", () => offers++);
+        ben.client.on("transportOffer", ({ from }) => (offers += from === anna.id));
         const bot = await join("second bot");
         await new Promise((done) => bot.on("transportOffer", ({ generation }) => generation > 2 && done()));
         return [offers, anna.events];""",
@@ -208,3 +213,57 @@ async def test_channels_deliver_each_message_or_name_the_cause(
             async with asyncio.timeout(TIMEOUT_SECONDS * (1 if cases is CASES else 4)):
                 assert await page.evaluate(RUN.replace("SCRIPT", script)) == expected
         await page.evaluate("cleanUp()")
+
+
+PROGRAM = """
+const client = new Palaver("ws://NODE/v1");
+await client.join({ room: "anonymous-garden", anonymous: true });
+const [chat, log] = [callOf(client).channel("chat"), []];
+chat.on("open", () => log.push("open"));
+chat.on("message", ({ data }) => log.push(data));
+chat.on("close", ({ reason }) => log.push(reason));
+Object.assign(globalThis, { client, chat, log });
+"""
+IMPORTS = {
+    "node": 'import { Palaver } from "http://NODE/palaver.js"; import { callOf } from "http://NODE/palaver-media.js";',
+    "bundler": 'import { Palaver, callOf } from "palaver-rtc";',
+}
+
+
+@pytest.mark.parametrize("source", ["node", *for_soak("bundler")])
+async def test_channel_of_a_static_page_outlasts_its_node_and_opens_again_after_a_reload(
+    meeting: Meeting, tmp_path: Path, source: str
+) -> None:
+    site = web.Application()
+    site.router.add_static("/", tmp_path)
+    server = await meeting.enter_context(TestServer(site))
+    context = await meeting.enter_context(await meeting.browser.new_context())
+    context.set_default_timeout(TIMEOUT_SECONDS * 1000)
+    anna, ben = await context.new_page(), await context.new_page()
+    (tmp_path / "index.html").write_text('<script type="module" src="page.js"></script>')
+
+    async with running_node(anonymous={"origins": ("http://localhost:*",)}) as node:
+        program = (IMPORTS[source] + PROGRAM).replace("NODE", "{}:{}".format(*node.node.gateway_address))
+        (tmp_path / "page.js").write_text(program)
+        if source == "bundler":
+            link_client(tmp_path)
+            options = ("--bundle", "--splitting", "--format=esm", "--outdir=.", "--allow-overwrite")
+            run(installed(".bin/esbuild"), "page.js", *options, cwd=tmp_path)
+            assert "palaver/1" not in (tmp_path / "page.js").read_text()
+        for page in anna, ben:
+            await page.goto(f"http://localhost:{server.port}/index.html")
+        for page in anna, ben:
+            await page.wait_for_function("globalThis.chat?.peers.length === 1")
+        settings = node.settings
+    await anna.wait_for_function("client.state === 'reconnecting'")
+    await anna.evaluate("chat.send('without a node').then(() => chat.flush())")
+
+    await meeting.enter_context(running_node(settings))
+    for page in anna, ben:
+        await page.wait_for_function("log.at(-2) === 'rejoined' && client.peers.has(chat.peers[0])")
+    assert await ben.evaluate("log") == ["open", "without a node", "rejoined", "open"]
+
+    await ben.reload()
+    await anna.wait_for_function("log.length === 5")
+    await anna.evaluate("chat.send('again').then(() => chat.flush())")
+    assert await ben.evaluate("log") == ["open", "again"]

@@ -221,7 +221,8 @@ export class ChannelPair {
     if (this.#pc !== this.link.pc) this.#leaveConnection();
     const incoming = this.link.incoming.get(this.owner.channel.name);
     const session = this.#session;
-    if (session && incoming?.channel.readyState === "open" && incoming.channel.protocol !== session.protocol) this.#onNewStream(session, incoming);
+    if (session && incoming?.channel.readyState === "open" && incoming.channel.protocol !== session.protocol)
+      this.#onNewStream(session, incoming);
     if (!this.#own && !this.#isDisposed && !this.link.isClosing(this.owner.channel.name)) this.#openOwn();
     if (incoming !== this.#partner && incoming?.channel.readyState === "open" && this.#own?.readyState === "open") this.#meet(incoming);
   }

@@ -124,7 +124,8 @@ export class RemotePeer {
 
   /** Whether the program uses channels, and neither side has media. */
   get #isDataOnly(): boolean {
-    return !!this.mesh.channels && this.call.local.size === 0 && !this.mesh.hasCall(this.address.to) && !this.connection?.receivedTracks.length;
+    const { mesh, call, address, connection } = this;
+    return !!mesh.channels && call.local.size === 0 && !mesh.hasCall(address.to) && !connection?.receivedTracks.length;
   }
 
   get #name(): string {

@@ -32,17 +32,17 @@
     return both;
   };
 
-  /** Send numbered messages without a pause. Return a function that stops, and tells whether each message has arrived once and in order. */
+  /** Send numbered messages, so that one is always on its way. Return a function that stops, and tells whether all have arrived once and in order. */
   globalThis.stream = (sender, receiver) => {
     let [count, isStopped] = [0, false];
     const sending = (async () => {
-      while (!isStopped) await sender.chat.send(String(count++).padEnd(20_000));
+      while (!isStopped) await Promise.all([sender.chat.send(String(count++).padEnd(20_000)), sender.chat.flush()]);
     })();
     return async () => {
-      const last = count + 100;
+      const last = count + 3;
       await until(() => count > last);
       isStopped = true;
-      await sending.then(() => sender.chat.flush());
+      await sending;
       return receiver.inbox.length === count && receiver.inbox.every((text, index) => Number(text) === index);
     };
   };

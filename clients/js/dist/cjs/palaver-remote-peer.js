@@ -65,7 +65,8 @@ class RemotePeer {
         return new Map(sent.map(({ source, track }) => [source, track]));
     }
     get #isDataOnly() {
-        return !!this.mesh.channels && this.call.local.size === 0 && !this.mesh.hasCall(this.address.to) && !this.connection?.receivedTracks.length;
+        const { mesh, call, address, connection } = this;
+        return !!mesh.channels && call.local.size === 0 && !mesh.hasCall(address.to) && !connection?.receivedTracks.length;
     }
     get #name() {
         const participant = this.#client.peers.get(this.address.to);
