@@ -10,6 +10,7 @@ import shlex
 import shutil
 import sys
 import time
+from json import dumps
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final
 from urllib.parse import quote, urlsplit
@@ -84,6 +85,9 @@ def dev(
     The node listens on loopback and includes a development key, a meeting page and a media node. The command prints the
     addresses, a link for each of two participants (open both to start a call), and a link for guests. Ctrl-C stops the node.
 
+    Unless other machines can reach the node, local pages need no token, and the command prints the options for PeerJS, y-webrtc
+    and Palaver's client.
+
     The node also forms a cluster: start another one in a second terminal with --join. It uses free ports and its own state. With
     --lan, the page is served at this machine's network address, which --host selects if there are several.
 
@@ -125,6 +129,8 @@ def dev(
             info["whip"] = whip_url(settings, node.gateway_address, code)
         if settings.doors.livekit:
             info["livekit"] = livekit_variables(settings, node.gateway_address)
+        if settings.anonymous.origins:
+            info["anonymous"] = anonymous_options(settings, room, node.gateway_address)
         if lan:
             add_short_links(info, node.side_port.short_links)
         if json:
@@ -245,6 +251,18 @@ def livekit_variables(settings: Settings, gateway: tuple[str, int]) -> dict[str,
     }
 
 
+def anonymous_options(settings: Settings, room: str, gateway: tuple[str, int]) -> dict[str, dict[str, Any]]:
+    """Return the options with which each library connects without a token."""
+    (host, _, port), scheme = local_address(gateway).rpartition(":"), "wss" if settings.has_gateway_tls else "ws"
+    options: dict[str, dict[str, Any]] = {
+        "peerjs": {"host": host, "port": int(port), "secure": settings.has_gateway_tls},
+        "yWebrtc": {"signaling": [f"{scheme}://{host}:{port}/y-webrtc"]},
+    }
+    if settings.anonymous.rooms:
+        options["palaver"] = {"room": settings.anonymous.rooms[0].replace("*", room), "anonymous": True}
+    return options
+
+
 def add_short_links(info: dict[str, Any], links: ShortLinks) -> None:
     """Add a short link for each participant, which fits into a QR code and can be typed on a phone."""
     page = info["http"]
@@ -278,6 +296,8 @@ def information_text(info: dict[str, Any], command: str = "palaver") -> str:
     if "livekit" in info:
         variables = " ".join(f"{name}={shlex.quote(value)}" for name, value in info["livekit"].items())
         lines += [f"Applications made for LiveKit need: {variables}"]
+    if "anonymous" in info:
+        lines += _anonymous_lines(info)
     lines += ["", f"To manage the node, open {info['console']} with the admin token {info['adminToken']}"]
     page = urlsplit(info["http"])
     if page.scheme == "http" and page.hostname not in LOCAL_HOSTS:
@@ -285,6 +305,16 @@ def information_text(info: dict[str, Any], command: str = "palaver") -> str:
     if "short" in guest:
         lines += ["", CERTIFICATE_NOTICE]
     return "\n".join(lines)
+
+
+def _anonymous_lines(info: dict[str, Any]) -> list[str]:
+    calls = {
+        "peerjs": "PeerJS     new Peer(OPTIONS)",
+        "yWebrtc": "y-webrtc   new WebrtcProvider(name, doc, OPTIONS)",
+        "palaver": f"Palaver    new Palaver({dumps(info['gateway'])}).join(OPTIONS)",
+    }
+    lines = [calls[library].replace("OPTIONS", dumps(options)) for library, options in info["anonymous"].items()]
+    return ["", "Peer-to-peer programs need no token:", *lines]
 
 
 def own_command() -> str:

@@ -9,6 +9,7 @@ import secrets
 import socket
 from collections.abc import Iterable, Mapping
 from pathlib import Path
+from urllib.parse import urlsplit
 
 from msgspec.structs import replace
 
@@ -46,7 +47,8 @@ def dev_settings(
     Adds the development key from the state directory, the origins of local pages, and loopback as a media address, so that
     browsers also find the node without a network. Generates an admin token if none is set. Replaces an http.port of 0 by a free
     port, because the origins contain it. If default ports are in use, the gossip port changes, and with seeds also the others.
-    With `lan`, the page is served with TLS at this machine's network address. Raises SettingsError, StartError.
+    Admits anonymous clients from local pages if other machines cannot reach the gateway. With `lan`, the page is served with TLS
+    at this machine's network address. Raises SettingsError, StartError.
     """
     environ, overrides = environ or {}, tuple(overrides)
     if environ.get("PALAVER_NODE__DOMAIN") or any(override.path == "node.domain" for override in overrides):
@@ -81,6 +83,9 @@ def dev_settings(
     if lan:
         origins += (f"https://{url_host(lan_host(http))}:*",)
         gateway = replace(gateway, url=gateway.url or gateway_url(http, gateway.path))
+    anonymous = settings.anonymous
+    if _is_local_only(gateway, http) and not _is_given("anonymous.origins", environ, overrides):
+        anonymous = replace(anonymous, origins=anonymous.origins or LOCAL_PAGES)
     addresses = settings.media.addresses or (LOOPBACK, *host_addresses())
     return replace(
         settings,
@@ -89,7 +94,13 @@ def dev_settings(
         auth=replace(settings.auth, keys={**settings.auth.keys, key_id: settings.auth.keys.get(key_id, secret)}),
         media=replace(settings.media, addresses=addresses),
         http=http,
+        anonymous=anonymous,
     )
+
+
+def _is_local_only(gateway: GatewaySettings, http: HttpSettings) -> bool:
+    """Return whether only this machine reaches the gateway. The HTTP port forwards WebSockets, and a URL may name a tunnel."""
+    return all(host in LOCAL_HOSTS for host in (gateway.host, http.host, urlsplit(gateway.url).hostname or LOOPBACK))
 
 
 def _is_given(path: str, environ: Mapping[str, str], overrides: Iterable[Override]) -> bool:

@@ -11,7 +11,7 @@ import pytest
 from msgspec.structs import replace
 
 from palaver.auth.tokens import TokenVerifier
-from palaver.cli.dev import add_short_links, information_text, node_information, own_command
+from palaver.cli.dev import add_short_links, anonymous_options, information_text, node_information, own_command
 from palaver.http.side_port import ShortLinks
 from palaver.settings import AuthSettings, HttpSettings, NodeSettings, Settings
 
@@ -87,3 +87,12 @@ def test_dev_server_in_lan_mode_prints_short_links_and_a_certificate_hint() -> N
     assert welcome["participants"][1]["short"].startswith("https://192.0.2.7:2/join/")
     assert "the certificate is this machine's own: go on" in shown
     assert "palaver dev --lan --join 127.0.0.1:3" in shown
+
+
+def test_dev_server_banner_prints_the_options_of_each_peer_to_peer_library() -> None:
+    welcome = node_information(SETTINGS, "demo", ("::1", 1), ("::1", 2))
+    assert "PeerJS" not in information_text(welcome)
+    shown = information_text(welcome | {"anonymous": anonymous_options(SETTINGS, "demo", ("::1", 1))})
+    assert 'new Peer({"host": "[::1]", "port": 1, "secure": false})' in shown
+    assert 'new WebrtcProvider(name, doc, {"signaling": ["ws://[::1]:1/y-webrtc"]})' in shown
+    assert 'new Palaver("ws://[::1]:1/v1").join({"room": "anonymous-demo", "anonymous": true})' in shown

@@ -115,3 +115,28 @@ def test_second_development_node_of_a_machine_takes_a_free_media_port_unless_one
     monkeypatch.setattr("palaver.settings.dev.is_port_in_use", lambda *_: is_second)  # tests bind no default port
     settings = dev_settings(state=tmp_path, environ={"PALAVER_CLUSTER__SEEDS": "127.0.0.1:7882", **environ})
     assert settings.media.port == port
+
+
+def test_development_node_on_loopback_admits_anonymous_clients_only_from_local_pages(tmp_path: Path) -> None:
+    origins = addresses.AllowedOrigins(dev_settings(state=tmp_path).anonymous.origins)
+    assert origins.admits_request(["http://localhost:5173"])
+    assert origins.admits_request(["http://127.0.0.1:8000"])
+    assert not origins.admits_request(["https://game.example"])
+
+
+@pytest.mark.parametrize(
+    ("environ", "lan", "origins"),
+    [
+        ({"PALAVER_GATEWAY__HOST": "0.0.0.0"}, False, ()),
+        ({"PALAVER_HTTP__HOST": "0.0.0.0"}, False, ()),
+        ({"PALAVER_HTTP__HOST": "192.0.2.7"}, True, ()),
+        ({"PALAVER_GATEWAY__URL": "wss://tunnel.example/v1"}, False, ()),
+        ({"PALAVER_ANONYMOUS__ORIGINS": ""}, False, ()),
+        ({"PALAVER_ANONYMOUS__ORIGINS": "https://a.b"}, False, ("https://a.b",)),
+        ({"PALAVER_ANONYMOUS__ORIGINS": "https://a.b", "PALAVER_GATEWAY__HOST": "0.0.0.0"}, False, ("https://a.b",)),
+    ],
+)
+def test_development_node_adds_no_anonymous_origins_if_it_is_reachable_or_the_user_has_set_them(
+    tmp_path: Path, environ: dict[str, str], lan: bool, origins: tuple[str, ...]
+) -> None:
+    assert dev_settings(state=tmp_path, environ=environ, lan=lan).anonymous.origins == origins
