@@ -33,6 +33,7 @@ REFERENCES = {ROOT / "python/palaver/core/_native.pyi": "python/core.md"}
 
 MOVED = {
     "capacity": "load-testing",
+    "coming-from-peerjs-or-mediasoup": "coming-from-peerjs",
     "internals/benchmarks": "benchmarks",
     "internals/conformance": "internals/reliability",
     "internals/files": "architecture",

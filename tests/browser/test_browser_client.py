@@ -282,7 +282,7 @@ async def test_js_client_fails_over_to_another_node_and_skips_an_unresponsive_on
         assert (await client.call("roomInfo", {}))["counts"]["peers"] == 1
 
 
-@pytest.mark.parametrize("shown", ["browser-client.md", "coming-from-peerjs-or-mediasoup.md"])
+@pytest.mark.parametrize("shown", ["browser-client.md", "coming-from-peerjs.md"])
 async def test_js_client_example_in_the_docs_runs_unchanged(meeting: Meeting, shown: str) -> None:
     example = code_blocks(f"docs/{shown}", "html")[0]
     node = await meeting.node()

@@ -38,7 +38,7 @@ async def test_livekit_migration_example_opens_a_room(monkeypatch: pytest.Monkey
 
 @needs_websocket
 async def test_mediasoup_migration_example_issues_tokens(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    (program,) = code_blocks("docs/coming-from-peerjs-or-mediasoup.md", "js")
+    (program,) = code_blocks("docs/coming-from-mediasoup.md", "js")
     link_client(tmp_path)
     monkeypatch.setenv("SECRET", SECRET)
     monkeypatch.setenv("ADMIN_TOKEN", ADMIN_TOKEN)
