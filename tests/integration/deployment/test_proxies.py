@@ -163,6 +163,23 @@ async def test_applications_with_livekits_sdks_work_through_the_proxy(proxied: P
             assert ServerMessage.FromString(await socket.receive_bytes(timeout=TIMEOUT_SECONDS)).register.worker_id
 
 
+async def test_proxy_forwards_peerjs_y_webrtc_and_their_ice_servers(proxied: Proxied) -> None:
+    site, token = proxied.url.replace("wss", "https").removesuffix("/v1"), proxied.token("ada")
+    connector = aiohttp.TCPConnector(ssl=proxied.tls)
+    async with asyncio.timeout(TIMEOUT_SECONDS), aiohttp.ClientSession(site, connector=connector) as http:
+        for path, key in (("/", "peerjs"), ("/games/chess/", "secret")):
+            async with http.get(f"{path}{key}/id", raise_for_status=True) as response:
+                query = {"key": key, "id": await response.text(), "token": token}
+            async with http.ws_connect(f"{path}peerjs", params=query) as socket:
+                assert await socket.receive_json() == {"type": "OPEN"}
+        for path in ("/y-webrtc", "/y-webrtc/editor"):
+            async with http.ws_connect(path, params={"token": token}) as socket:
+                await socket.send_json({"type": "ping"})
+                assert await socket.receive_json() == {"type": "pong"}
+        async with http.get("/ice-servers", headers={"Authorization": f"Bearer {token}"}) as response:
+            assert "iceServers" in await response.json()
+
+
 async def test_proxy_serves_the_meeting_page_but_no_other_route_of_the_side_port(proxied: Proxied) -> None:
     site = proxied.url.replace("wss", "https").removesuffix("/v1")
 

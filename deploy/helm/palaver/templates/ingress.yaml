@@ -21,8 +21,8 @@ spec:
           - path: /v1
             pathType: Exact
             backend: {service: {name: {{ .Release.Name }}, port: {name: clients}}}
-          {{- /* Encoders and players (doors.whip), LiveKit's SDKs (doors.livekit), and programs without a room */}}
-          {{- range list "/whip" "/whep" "/agent" "/rtc" "/twirp" "/ice-servers" }}
+          {{- /* Encoders and players (doors.whip), LiveKit's SDKs (doors.livekit), PeerJS with its default path and key, and y-webrtc */}}
+          {{- range list "/whip" "/whep" "/agent" "/rtc" "/twirp" "/peerjs" "/y-webrtc" "/ice-servers" }}
           - path: {{ . }}
             pathType: Prefix
             backend: {service: {name: {{ $.Release.Name }}, port: {name: clients}}}
