@@ -137,6 +137,7 @@ def test_development_server_prints_its_urls_as_text_without_the_json_flag(start:
     assert next(lines).startswith("gateway    ws://127.0.0.1:")
     assert any(line.startswith("bob (participant): http://127.0.0.1:") for line in lines)
     assert any(re.match(r"OBS and FFmpeg .*: http://127.0.0.1:\d+/whip/\w+$", line) for line in lines)
+    assert any(re.match(r'PeerJS +new Peer\({"host": "127.0.0.1", "port": [1-9]', line) for line in lines)
 
 
 def test_serve_command_takes_its_settings_from_the_file_and_flags(start: Start, tmp_path: Path) -> None:
