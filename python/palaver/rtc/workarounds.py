@@ -19,6 +19,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 import aiortc
+from aioice import stun
 from aioice.ice import CandidatePair, Connection
 from aiortc import (
     RTCRtpCodecParameters,
@@ -45,6 +46,7 @@ from palaver.rtc.encoded import NegotiableCodecs, NegotiableExtensions, Passthro
 from palaver.rtc.key_frame_gate import KeyFrameGate
 from palaver.rtc.rate_control import BITRATE_ATTRIBUTE, MIN_BITRATE, AdaptiveSender, share_estimate
 from palaver.rtc.video_reorder_buffer import NackScheduler, VideoReorderBuffer
+from palaver.timeouts import timeout_after
 
 MIN_AIORTC_VERSION = "1.18.2"
 """Minimum version of aiortc. The senders and receivers of earlier versions lack methods that this module replaces."""
@@ -66,6 +68,8 @@ CHECK_INTERVAL_SECONDS = 0.005
 """Time between the connectivity checks of two candidate pairs, in seconds. The shortest that RFC 8445 § 14.2 allows."""
 CANDIDATE_POLL_SECONDS = 0.02
 """Interval at which ICE looks for new candidate pairs after it has checked all known ones, in seconds."""
+CONGESTED_CHECK_SECONDS = 3.5
+"""Timeout of a consent check on a congested path, in seconds."""
 
 
 class _PromptIceConnection(Connection):
@@ -89,6 +93,28 @@ class _PromptIceConnection(Connection):
         seconds = CHECK_INTERVAL_SECONDS if has_unchecked else CANDIDATE_POLL_SECONDS
         asyncio.get_running_loop().call_later(seconds, self._check_periodic)
         return False
+
+    async def _pair_request(
+        self, pair: CandidatePair, request: stun.Message, consent: bool = False
+    ) -> tuple[stun.Message, tuple[str, int]]:
+        """Send a check. If a consent check times out while packets arrive, send a more patient one.
+
+        aioice waits for 0.5 s. A file transfer fills the queue of a slow link for longer, and would lose its connection.
+        """
+        packets = self._count_packets()
+        try:
+            return await super()._pair_request(pair, request, consent)
+        except stun.TransactionTimeout:
+            if not consent or self._count_packets() == packets:
+                raise
+        with suppress(TimeoutError):
+            async with timeout_after(CONGESTED_CHECK_SECONDS):
+                return await super()._pair_request(pair, self.build_request(pair, nominate=False))
+        raise stun.TransactionTimeout
+
+    def _count_packets(self) -> int:
+        """Return the number of received packets. A browser may send on another pair than the nominated one."""
+        return sum(pair.stats.packets_received for pair in self._check_list)
 
 
 class _MidRtpRouter(RtpRouter):
@@ -232,7 +258,8 @@ _require_name(BITRATE_ATTRIBUTE, rtcrtpsender.RTCRtpSender.__init__.__code__.co_
 _require_name("_next_encoded_frame", dir(rtcrtpsender.RTCRtpSender))
 for _method in ("register_receiver", "route_rtp", "route_rtcp"):
     _require_name(_method, dir(RtpRouter))
-_require_name("_check_periodic", dir(Connection))
+for _method in ("_check_periodic", "_pair_request"):
+    _require_name(_method, dir(Connection))
 _replace(rtcdtlstransport, "RtpRouter", _MidRtpRouter)
 _replace(rtcicetransport, "Connection", _PromptIceConnection)
 _replace(rtcicetransport, "parse_stun_turn_uri", _parse_ice_url)
