@@ -80,7 +80,7 @@ async def test_channels_to_a_page_survive_a_new_connection_a_refusal_and_added_m
         (call,) = bot.media.calls.open.values()
         assert call.pc.localDescription.sdp.count("\nm=") == 1
 
-        messages = [random.Random(number).randbytes(100_000) for number in range(20)]
+        messages = [random.Random(number).randbytes(50_000) for number in range(10)]
         sending = asyncio.gather(*map(chat.send, messages))
         received, pc, call.has_expired = [(await anext(chat)).data], call.pc, True
         call.on_change()
@@ -129,9 +129,9 @@ async def test_channel_joins_a_call_with_media_between_a_page_and_python(meeting
     assert await page.evaluate("anna.problems") == []
 
 
-@pytest.mark.parametrize("size", [2_000_000, *for_soak(100_000_000)])
+@pytest.mark.parametrize("size", [1_200_000, *for_soak(100_000_000)])
 @pytest.mark.parametrize("route", ["direct", "relayed"])
-@pytest.mark.timeout(900)
+@pytest.mark.timeout(1_800)
 async def test_file_arrives_intact_in_both_directions(
     meeting: Meeting, monkeypatch: pytest.MonkeyPatch, route: str, size: int
 ) -> None:
@@ -143,7 +143,7 @@ async def test_file_arrives_intact_in_both_directions(
     page, bot = await join_both(meeting, START, *([RELAY_ONLY] if is_relayed else []))
     await page.evaluate(FILES)
     files = bot.channel("files")
-    async with asyncio.timeout(TIMEOUT_SECONDS + size / 250_000):
+    async with asyncio.timeout(TIMEOUT_SECONDS * (2 + size / 4_000_000)):
         await files.wait_for_peer()
         began = time.monotonic()
         await files.send(file)

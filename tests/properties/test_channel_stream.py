@@ -15,6 +15,7 @@ from palaver.client.channel_stream import (
     LOSSY,
     LOSSY_BYTES,
     MAX_INCOMPLETE,
+    MIN_WINDOW_BYTES,
     MORE,
     NUMBERED,
     PIECE_BYTES,
@@ -42,6 +43,7 @@ class ReliablePath:
         self.sender, self.receiver = StreamSender(is_reliable=True), StreamReceiver(LIMIT)
         self.sender._first_piece = self.receiver._next_piece = first_piece
         self.pieces, self.acknowledgements = deque[bytes](), deque[bytes]()
+        self.now = 0.0
         self.received: list[str | bytes] = []
 
     def transmit(self, count: int) -> None:
@@ -58,7 +60,8 @@ class ReliablePath:
 
     def return_acknowledgements(self, count: int) -> None:
         for _ in range(min(count, len(self.acknowledgements))):
-            self.sender.acknowledge(self.acknowledgements.popleft())
+            self.sender.acknowledge(self.acknowledgements.popleft(), self.now)
+        self.now += count / 5000
 
     def replace_connection(self, count: int) -> None:
         self.pieces.clear()
@@ -85,7 +88,7 @@ def test_reliable_messages_arrive_once_and_in_order_across_replaced_connections(
         assert len(sender._window) <= WINDOW_PIECES
         assert sum(len(frame) - NUMBERED.size for _, frame in sender._window) <= WINDOW_BYTES
         assert len(path.received) >= sum(number < sender.first_unacknowledged for number in sent)
-    for _ in range(100):
+    for _ in range(300):
         for step in steps:
             step(2000)
     assert path.received == [*sent.values()]
@@ -121,7 +124,7 @@ def test_any_frames_of_a_peer_are_refused_or_stay_within_the_limits(frames: list
     sender.put(bytes(3 * PIECE_BYTES), is_text=False)
     sender.next_frame()
     for frame in frames:
-        sender.acknowledge(frame)
+        sender.acknowledge(frame, 0.0)
         try:
             assert len(receiver.receive(frame) or "") <= limit
         except ChannelError as refusal:
@@ -139,6 +142,18 @@ def test_peer_that_exceeds_the_window_is_refused(size: int, count: int) -> None:
     with pytest.raises(ChannelError, match="unacknowledged"):
         receiver.receive(NUMBERED.pack(LAST_BYTES, count) + bytes(size))
     assert receiver.take_acknowledgement() == NUMBERED.pack(3, count)
+
+
+@pytest.mark.parametrize(
+    ("pieces_per_second", "window"), [(4, MIN_WINDOW_BYTES), (40, 21 * PIECE_BYTES), (400, WINDOW_BYTES)]
+)
+def test_window_shrinks_to_half_a_second_of_a_slow_link(pieces_per_second: int, window: int) -> None:
+    sender, pieces = StreamSender(is_reliable=True), 0
+    sender.put(bytes(LIMIT), is_text=False)
+    for number in range(100):
+        pieces += len([*iter(sender.next_frame, None)])
+        sender.acknowledge(NUMBERED.pack(3, number + 1), number / pieces_per_second)
+    assert (pieces - 99) * PIECE_BYTES == pytest.approx(window, abs=PIECE_BYTES)
 
 
 def test_oldest_incomplete_unreliable_message_is_dropped() -> None:

@@ -6,11 +6,11 @@ the current connection, and only then do they carry pieces.
 | event | effect |
 |---|---|
 | the data channels meet | the link opens, or continues after a replaced connection |
-| a data channel that has met the other is closed, refused or superseded | both close, and so does the link |
-| both have closed | a new stream of this side waits for the peer |
-| a new connection brings another stream of the peer | close, then open, on the same data channel of this side |
-
-The last two rules keep the sides from closing each other's streams for ever.
+| a data channel that has met the other is closed or refused | both close, and so does the link |
+| both have closed | a new stream starts; an earlier start could make the sides close each other's streams for ever |
+| another stream of the peer arrives | as above; the new stream closes, too, if it may have met the own one |
+| another stream arrives on a new connection, and the peer has a new id | the link closes, and the own stream begins again |
+| a stream that has ended arrives again | its data channel closes |
 """
 
 from __future__ import annotations
@@ -115,20 +115,28 @@ class ChannelLink:
     def accept(self, remote: RTCDataChannel) -> None:
         """Take a data channel of the peer."""
         self._follow_connection()
+        remote.on("close", partial(self._on_close, remote))
+        is_spoiled = False
         if self._have_met or (self._sender and remote.protocol != self._remote_protocol):
-            end = self.close if self._have_met else self._end_streams
-            end(ChannelError("restarted", "the peer has opened the channel anew"))
+            cause = ChannelError("restarted", "the peer has opened the channel anew")
+            if self._have_met or self.peer == self._call.peer:
+                is_spoiled = self._own is not None and self._own.readyState in ("connecting", "open")
+                self.close(cause)
+            else:
+                self._end_streams(cause)
+        if is_spoiled or (self._sender is None and remote.protocol == self._remote_protocol):
+            self._closing += [remote] if is_spoiled else []
+            return remote.close()
         self._drop_remote()
         self._remote = remote
         remote.on("message", partial(self._on_frame, remote))
-        remote.on("close", partial(self._on_close, remote))
         self.update()
 
     def close(self, cause: ChannelError, *, tells_peer: bool = False) -> None:
         """End both streams. A data channel of the peer that has not met the own one stays, unless it is refused."""
         self._send_acknowledgement()
         own, self._own, self._own_protocol = self._own, None, _new_protocol()
-        if self._have_met and self._remote is not None:
+        if self._remote is not None and self._remote.protocol == self._remote_protocol:
             self._closing.append(self._remote)
             self._drop_remote(str(cause) if tells_peer else "")
         self._have_met = False
@@ -147,8 +155,8 @@ class ChannelLink:
             timer.cancel()
 
     def rename(self) -> None:
-        """Tell the program that the streams continue under the id of the peer's new session."""
-        if (channel := self.channel) and (sender := self._sender) and self.peer != self._call.peer:
+        """Tell the program that the streams continue under the id of the peer's new session, which must have negotiated."""
+        if self._have_met and (channel := self.channel) and (sender := self._sender) and self.peer != self._call.peer:
             earlier, self.peer = self.peer, self._call.peer
             channel.emit_close(earlier, ChannelError("rejoined", "the peer continues under a new id"), 0)
             if sender is self._sender:
@@ -185,6 +193,7 @@ class ChannelLink:
             channel.add_link(self)
         else:
             self._sender.rewind()
+            self.rename()
         for frame in early:
             self._on_frame(remote, frame)
         self._transmit()
@@ -292,7 +301,7 @@ class ChannelLink:
         if own is not self._own or isinstance(frame, str) or not frame:
             return
         if frame[0] == ACKNOWLEDGEMENT and self._sender is not None:
-            self._sender.acknowledge(frame)
+            self._sender.acknowledge(frame, asyncio.get_running_loop().time())
             self._transmit()
         elif frame[0] == REFUSAL:
             text = frame[1 : 1 + MAX_REASON_BYTES].decode(errors="replace")

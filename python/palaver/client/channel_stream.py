@@ -18,6 +18,11 @@ PIECE_BYTES: Final = 16_384
 """Maximum payload of one frame, in bytes. Every WebRTC implementation accepts messages of this size."""
 WINDOW_BYTES: Final = 1 << 20
 """Maximum unacknowledged payload of a reliable stream, in bytes."""
+MIN_WINDOW_BYTES: Final = 128 << 10
+"""Unacknowledged payload that a sender always allows itself, in bytes."""
+QUEUE_SECONDS: Final = 0.5
+"""Time whose acknowledged payload a sender allows itself as its window, in seconds. SCTP slows down only at a loss, so a whole
+window would wait in the buffer of a slow link for seconds, in front of the call's media and its ICE checks."""
 WINDOW_PIECES: Final = 1024
 """Maximum number of unacknowledged pieces of a reliable stream."""
 MAX_INCOMPLETE: Final = 16
@@ -51,6 +56,9 @@ class StreamSender:
         self._window = deque[tuple[int, bytes]]()
         """Unacknowledged frames, each with the number of its message."""
         self._window_bytes = 0
+        self._recent = deque[tuple[float, int]]()
+        """Time and payload of the acknowledgements of the last QUEUE_SECONDS."""
+        self._recent_bytes = 0
         self._first_piece = 0
         """Number of the first unacknowledged piece."""
         self._transmitted = 0
@@ -86,7 +94,8 @@ class StreamSender:
             return None
         start, total = message.offset, len(message.payload)
         end = min(start + PIECE_BYTES, total)
-        if len(self._window) == WINDOW_PIECES or self._window_bytes + end - start > WINDOW_BYTES:
+        allowed_bytes = min(max(self._recent_bytes, MIN_WINDOW_BYTES), WINDOW_BYTES)
+        if len(self._window) == WINDOW_PIECES or self._window_bytes + end - start > allowed_bytes:
             return None
         message.offset, piece = end, message.payload[start:end]
         if end == total:
@@ -102,17 +111,21 @@ class StreamSender:
         self._transmitted += 1
         return frame
 
-    def acknowledge(self, frame: bytes) -> None:
+    def acknowledge(self, frame: bytes, now: float) -> None:
         """Apply an acknowledgement. Ignore a malformed or outdated one, and one for pieces that never left."""
         if len(frame) < NUMBERED.size:
             return
         count = (NUMBERED.unpack_from(frame)[1] - self._first_piece) % _MODULUS
-        if count <= len(self._window):
+        if 0 < count <= len(self._window):
             size = sum(len(self._window.popleft()[1]) - NUMBERED.size for _ in range(count))
             self._window_bytes -= size
             self.unsent_bytes -= size
             self._first_piece += count
             self._transmitted = max(0, self._transmitted - count)
+            self._recent.append((now, size))
+            self._recent_bytes += size
+            while self._recent[0][0] < now - QUEUE_SECONDS:
+                self._recent_bytes -= self._recent.popleft()[1]
 
     def rewind(self) -> None:
         """Repeat the unacknowledged pieces, for a new data channel."""

@@ -63,15 +63,9 @@ class Channels:
     def add_call(self, call: PeerCall) -> None:
         self._links[call] = {}
         call.on_data_channel = partial(self._on_data_channel, call)
-        call.on_data_change = partial(self._update, call)
+        call.on_data_change = partial(self._on_data_change, call)
         for channel in self.open.values():
             self._link(channel, call)
-
-    def continue_call(self, call: PeerCall) -> None:
-        """Follow a call to a new session of either side."""
-        for link in [*self._links[call].values()]:
-            link.rename()
-        self._update(call)
 
     def remove_call(self, call: PeerCall, reason: str) -> None:
         """Close the links of a call that ends, and call again if its peer stays. `reason` is that of `peerLeft`, if any."""
@@ -98,6 +92,8 @@ class Channels:
 
     def _link(self, channel: Channel, call: PeerCall) -> None:
         link = self._find_link(call, channel.name)
+        if link.channel is not None:  # a listener of `channelClose` has asked for the name again
+            link.close(_closed_here())
         link.channel = channel
         link.update()
         call.add_data_section()
@@ -105,9 +101,8 @@ class Channels:
     def _unlink(self, channel: Channel) -> None:
         del self.open[channel.name]
         for links in [*self._links.values()]:
-            # A listener of the event may ask for the name again.
             if (link := links[channel.name]).channel is channel:
-                link.close(ChannelError("closed", "this side has closed the channel"))
+                link.close(_closed_here())
             if link.channel is channel:
                 link.channel = None
 
@@ -128,13 +123,15 @@ class Channels:
             else:
                 link.accept(remote)
 
-    def _update(self, call: PeerCall) -> None:
+    def _on_data_change(self, call: PeerCall) -> None:
         for link in [*self._links.get(call, {}).values()]:
             link.update()
+            link.rename()
 
     def _on_grants(self, event: Event) -> None:
         for call in [call for call in self._links if event.get("peer", call.peer) == call.peer]:
-            self._update(call)
+            for link in [*self._links[call].values()]:
+                link.update()
             if self.open:
                 call.add_data_section()
         self._call(*([event["peer"]] if event.name == "peerRole" else self._media.client.room.peers))
@@ -155,3 +152,7 @@ class Channels:
 
         if self.open:
             self._media.spawn(call(), f"call of {peer} for the channels")
+
+
+def _closed_here() -> ChannelError:
+    return ChannelError("closed", "this side has closed the channel")

@@ -210,7 +210,6 @@ class PeerCalls:
             if current is not None and call.is_working:
                 self._negotiators[current] = self._negotiators.pop(peer)
                 negotiator.continue_with(current)
-                self.channels.continue_call(call)
             else:
                 self._remove(call, reason)
                 self._end_soon(call)

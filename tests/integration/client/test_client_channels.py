@@ -10,13 +10,14 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from typing import Any
 
 import pytest
+from aioice import stun
 
 from harness.clients.barrier import catch_up
 from harness.processes.node import RunningNode, running_node
 from harness.rtc.media import LOOPBACK, Sink, no_tasks_left
 from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import Channel, ChannelError, Client, TestTone, connect
-from palaver.client.channel_stream import WINDOW_BYTES
+from palaver.client.channel_stream import MIN_WINDOW_BYTES, WINDOW_BYTES
 from palaver.client.peer_call import PeerCall
 
 
@@ -196,7 +197,7 @@ async def test_later_handler_gets_the_call_that_a_channel_has_started() -> None:
 
 
 async def test_replaced_connections_lose_and_repeat_nothing() -> None:
-    messages = [random.Random(number).randbytes(100_000) for number in range(30)]
+    messages = [random.Random(number).randbytes(50_000) for number in range(30)]
     async with meeting() as room:
         ada, ben = await room.pair()
         at_ada, at_ben = await open_channels(ada, ben)
@@ -222,7 +223,7 @@ async def test_slow_reader_stops_its_sender_and_cancelled_sends_leave_whole_mess
         begun, waiting = (asyncio.create_task(at_ada.send(letter * size)) for letter in (b"b", b"c"))
         await wait_until(lambda: at_ben.is_behind)
         (link,) = at_ben._links
-        await wait_until(lambda: link._receiver._window_bytes > WINDOW_BYTES - 16_384, "the window is full")
+        await wait_until(lambda: link._receiver._window_bytes > MIN_WINDOW_BYTES // 2, "pieces wait for the reader")
         await exchange(*await open_channels(ada, ben, name="other"))
         assert (begun.done(), len(at_ben._unread)) == (False, 1)
         for task in (begun, waiting):
@@ -233,7 +234,7 @@ async def test_slow_reader_stops_its_sender_and_cancelled_sends_leave_whole_mess
 
 
 async def test_leaving_right_after_a_send_delivers_the_message() -> None:
-    message = random.Random(1).randbytes(WINDOW_BYTES)
+    message = random.Random(1).randbytes(200_000)
     async with meeting() as room:
         ada, ben = await room.pair()
         at_ada, at_ben = await open_channels(ada, ben)
@@ -350,6 +351,76 @@ async def test_channel_returns_after_a_hang_up_and_after_the_end_of_its_associat
         await ada.call.close()
         await wait_until(lambda: ada.events == ben.events == ["open", "closed", "open"])
         await exchange(*channels)
+
+
+async def test_transfer_keeps_its_connection_although_a_full_queue_delays_the_consent_checks(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("aioice.ice.CONSENT_INTERVAL", 0.05)
+    async with meeting() as room:
+        ada, ben = await room.pair()
+        channels = await open_channels(ada, ben)
+        pair = ada.call.pc.sctp.transport.transport._connection._nominated[1]
+        send_stun = pair.protocol.send_stun
+
+        def send_late(message: Any, address: Any) -> None:
+            delay = 0.6 if message.message_class == stun.Class.REQUEST else 0
+            asyncio.get_running_loop().call_later(
+                delay, lambda: ada.client.state == "joined" and send_stun(message, address)
+            )
+
+        pair.protocol.send_stun = send_late
+        monkeypatch.setattr("aioice.ice.CONSENT_FAILURES", 1)
+        checks = pair.stats.consent_requests_sent
+        while pair.stats.consent_requests_sent < checks + 2 and ada.events == ["open"]:
+            await exchange(*channels)
+        assert ada.events == ["open"]
+
+
+async def test_stream_continues_under_the_new_ids_after_a_restart_of_the_node() -> None:
+    async with asyncio.timeout(2 * TIMEOUT_SECONDS), AsyncExitStack() as nodes, AsyncExitStack() as stack:
+        async with running_node() as node:
+            ada, ben = await Meeting(node, stack).pair()
+            at_ada, at_ben = await open_channels(ada, ben)
+            settings = node.settings
+        await exchange(at_ada, at_ben)
+        await nodes.enter_async_context(running_node(settings))
+        await wait_until(
+            lambda: ada.events == ben.events == ["open", "rejoined", "open"], lambda: f"{ada.events} {ben.events}"
+        )
+        assert (at_ada.peers, at_ben.peers) == ([ben.id], [ada.id])
+        await exchange(at_ada, at_ben)
+
+
+async def test_restarted_program_of_the_same_identity_gets_a_new_stream() -> None:
+    async with meeting() as room:
+        ada, ben = await room.pair()
+        at_ada, at_ben = await open_channels(ada, ben)
+        await exchange(at_ada, at_ben)
+        await at_ada.flush()
+        ben.call.pc.drop_packets()
+        await at_ada.send("lost")
+        successor = await room.join("ben")
+        at_successor = successor.client.channel("chat")
+        await wait_until(lambda: at_ada.peers == [successor.id])
+        with pytest.raises(ChannelError, match="has not acknowledged 4 bytes"):
+            await at_ada.flush()
+        await exchange(at_ada, at_successor)
+        assert (len(ada.events), successor.events) == (3, ["open"])
+
+
+async def test_only_a_limited_number_of_names_that_nobody_has_asked_for_are_kept(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("palaver.client.channels.MAX_CHANNELS", 3)
+    async with meeting() as room:
+        ada, ben = await room.pair()
+        channels = await open_channels(ada, ben)
+        raw = [ben.call.pc.createDataChannel(str(name), protocol=f"palaver/1 {name:016x}") for name in range(5)]
+        await wait_until(lambda: [channel.readyState for channel in raw] == ["open"] * 3 + ["closed"] * 2)
+        raw[0].send(b"\x02\0\0\0\0early")
+        await exchange(*channels)
+        assert await read(ada.client.channel("0"), 1) == ["early"]
 
 
 async def test_misuse_is_refused_with_its_cause() -> None:
