@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import math
+import random
 import re
 import time
 from collections.abc import Container
@@ -19,7 +20,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 import aiortc
-from aioice import stun
+from aioice import ice, stun
 from aioice.ice import CandidatePair, Connection
 from aiortc import (
     RTCRtpCodecParameters,
@@ -68,8 +69,8 @@ CHECK_INTERVAL_SECONDS = 0.005
 """Time between the connectivity checks of two candidate pairs, in seconds. The shortest that RFC 8445 § 14.2 allows."""
 CANDIDATE_POLL_SECONDS = 0.02
 """Interval at which ICE looks for new candidate pairs after it has checked all known ones, in seconds."""
-CONGESTED_CHECK_SECONDS = 3.5
-"""Timeout of a consent check on a congested path, in seconds."""
+CONSENT_ANSWER_SECONDS = 3.0
+"""Timeout of a consent check, in seconds. Below the shortest interval of the checks, so that consent still expires in time."""
 
 
 class _PromptIceConnection(Connection):
@@ -94,27 +95,24 @@ class _PromptIceConnection(Connection):
         asyncio.get_running_loop().call_later(seconds, self._check_periodic)
         return False
 
-    async def _pair_request(
-        self, pair: CandidatePair, request: stun.Message, consent: bool = False
-    ) -> tuple[stun.Message, tuple[str, int]]:
-        """Send a check. If a consent check times out while packets arrive, send a more patient one.
+    async def query_consent(self) -> None:
+        """Check consent (RFC 7675) at the pace of aioice, but wait longer than its 0.5 s for each answer.
 
-        aioice waits for 0.5 s. A file transfer fills the queue of a slow link for longer, and would lose its connection.
+        A file transfer fills the queue of a slow path for longer, and would lose its connection after half a minute.
         """
-        packets = self._count_packets()
-        try:
-            return await super()._pair_request(pair, request, consent)
-        except stun.TransactionTimeout:
-            if not consent or self._count_packets() == packets:
-                raise
-        with suppress(TimeoutError):
-            async with timeout_after(CONGESTED_CHECK_SECONDS):
-                return await super()._pair_request(pair, self.build_request(pair, nominate=False))
-        raise stun.TransactionTimeout
-
-    def _count_packets(self) -> int:
-        """Return the number of received packets. A browser may send on another pair than the nominated one."""
-        return sum(pair.stats.packets_received for pair in self._check_list)
+        failures, checked_at = 0, time.monotonic()
+        while failures < ice.CONSENT_FAILURES:
+            await asyncio.sleep(checked_at + ice.CONSENT_INTERVAL * random.uniform(0.8, 1.2) - time.monotonic())
+            checked_at = time.monotonic()
+            for pair in [*self._nominated.values()]:
+                try:
+                    async with timeout_after(CONSENT_ANSWER_SECONDS):
+                        await self._pair_request(pair, self.build_request(pair, nominate=False))
+                    failures = 0
+                except (TimeoutError, stun.TransactionError):
+                    failures += 1
+        self._query_consent_task = None  # `close` would cancel this task
+        await self.close()
 
 
 class _MidRtpRouter(RtpRouter):
@@ -258,7 +256,7 @@ _require_name(BITRATE_ATTRIBUTE, rtcrtpsender.RTCRtpSender.__init__.__code__.co_
 _require_name("_next_encoded_frame", dir(rtcrtpsender.RTCRtpSender))
 for _method in ("register_receiver", "route_rtp", "route_rtcp"):
     _require_name(_method, dir(RtpRouter))
-for _method in ("_check_periodic", "_pair_request"):
+for _method in ("_check_periodic", "_pair_request", "query_consent"):
     _require_name(_method, dir(Connection))
 _replace(rtcdtlstransport, "RtpRouter", _MidRtpRouter)
 _replace(rtcicetransport, "Connection", _PromptIceConnection)
