@@ -7,7 +7,7 @@ import logging
 from collections import deque
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Protocol
 
 from msgspec import Struct
 
@@ -18,7 +18,6 @@ from palaver.time_slice import TimeSlice
 from palaver.timeouts import timeout_after
 
 if TYPE_CHECKING:
-    from palaver.client.channel_link import ChannelLink
     from palaver.client.media_context import MediaContext
 
 MAX_MESSAGE_BYTES: Final = 256 << 20
@@ -29,6 +28,25 @@ MESSAGE_OVERHEAD_BYTES: Final = 128
 """Memory of an unread message beyond its data, in bytes. Without it, empty messages could pile up."""
 
 _log = logging.getLogger(__name__)
+
+
+Outcome = asyncio.Future[ChannelError | None]
+"""Result of a send or a flush to one peer: None, or the error with which the peer was lost."""
+
+
+class Link(Protocol):
+    """Part of `ChannelLink` that its channel uses."""
+
+    peer: str
+
+    @property
+    def has_unsent(self) -> bool: ...
+
+    def send(self, payload: bytes, *, is_text: bool) -> Outcome: ...
+
+    def flush(self) -> Outcome: ...
+
+    def acknowledge(self) -> None: ...
 
 
 class ChannelMessage(Struct, frozen=True):
@@ -53,7 +71,7 @@ class Channel:
         self.on_close: Callable[[], None] = lambda: None
         """Function that `Channels` sets to learn of the end."""
         self._media = media
-        self._links: dict[ChannelLink, None] = {}
+        self._links: dict[Link, None] = {}
         """Links to the open peers, as an ordered set."""
         self._unread = deque[ChannelMessage]()
         self._unread_bytes = 0
@@ -129,7 +147,7 @@ class Channel:
         if self.is_closing:
             raise ChannelError("closed", f"the channel {self.name} is closed")
 
-    def _choose_links(self, to: Sequence[str] | None) -> list[ChannelLink]:
+    def _choose_links(self, to: Sequence[str] | None) -> list[Link]:
         self._check_open()
         if isinstance(to, str):
             raise TypeError("send: `to` takes a list of peer ids")
@@ -171,12 +189,12 @@ class Channel:
         self._unread_bytes += len(message.data) + MESSAGE_OVERHEAD_BYTES
         self._changed.set()
 
-    def add_link(self, link: ChannelLink) -> None:
+    def add_link(self, link: Link) -> None:
         self._links[link] = None
         self._changed.set()
         self._emit("channelOpen", peer=link.peer)
 
-    def remove_link(self, link: ChannelLink, loss: ChannelError | None) -> None:
+    def remove_link(self, link: Link, loss: ChannelError | None) -> None:
         del self._links[link]
         if loss is not None:
             self._loss = loss
@@ -198,7 +216,7 @@ class Channel:
         self._media.client.emit(Event(name, {"channel": self.name, **params}))
 
 
-async def _wait_for_all(outcomes: Sequence[asyncio.Future[ChannelError | None]]) -> list[ChannelError]:
+async def _wait_for_all(outcomes: Sequence[Outcome]) -> list[ChannelError]:
     """Return the errors among the outcomes. A cancellation cancels all outcomes."""
     try:
         return [error for outcome in outcomes if (error := await outcome)]

@@ -25,7 +25,7 @@ from typing import Final
 
 from aiortc import RTCDataChannel
 
-from palaver.client.channel import Channel, ChannelMessage
+from palaver.client.channel import Channel, ChannelMessage, Outcome
 from palaver.client.channel_stream import (
     ACKNOWLEDGEMENT,
     LOSSY,
@@ -55,8 +55,6 @@ HANG_UP: Final = "closed"
 """Text of the refusal with which a call ends. To a page, the end of a connection alone could be its replacement."""
 MAX_REASON_BYTES: Final = 500
 """Length to which the reason of a peer's refusal is cut, in bytes."""
-
-Outcome = asyncio.Future[ChannelError | None]
 
 
 class ChannelLink:

@@ -353,7 +353,7 @@ async def test_channel_returns_after_a_hang_up_and_after_the_end_of_its_associat
         await exchange(*channels)
 
 
-async def test_transfer_keeps_its_connection_although_a_full_queue_delays_the_consent_checks(
+async def test_connection_stays_although_a_full_queue_delays_the_consent_checks(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr("aioice.ice.CONSENT_INTERVAL", 0.05)
@@ -371,9 +371,9 @@ async def test_transfer_keeps_its_connection_although_a_full_queue_delays_the_co
 
         pair.protocol.send_stun = send_late
         monkeypatch.setattr("aioice.ice.CONSENT_FAILURES", 1)
-        checks = pair.stats.consent_requests_sent
-        while pair.stats.consent_requests_sent < checks + 2 and ada.events == ["open"]:
-            await exchange(*channels)
+        answers = pair.stats.responses_received
+        await wait_until(lambda: pair.stats.responses_received > answers + 1 or ada.closes)
+        await exchange(*channels)
         assert ada.events == ["open"]
 
 
