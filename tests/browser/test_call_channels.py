@@ -169,15 +169,15 @@ CASES: Cases = {
     ),
 }
 SLOW_CASES: Cases = {
-    "a message and a stream of 100 MB arrive intact, and the sender buffers one window": (
-        """const [anna, ben] = await pair();
-        const [file, mostBuffered] = [noise(100_000_000), watchBuffers()];
+    "a message and a stream of 100 MB arrive intact, and the sender holds one window and two parts of a Blob": (
+        """const [file, lead] = [noise(100_000_000), watchLead()];
+        const [anna, ben] = await pair();
         await anna.chat.send(new Blob([file]));
         for (let start = 0; start < file.length; start += 50_000) await anna.chat.send(file.subarray(start, start + 50_000));
         await anna.chat.flush();
         const digests = await Promise.all([file, ben.inbox.shift(), new Blob(ben.inbox)].map(digest));
-        return [new Set(digests).size, mostBuffered() < 1_100_000];""",
-        [1, True],
+        return [new Set(digests).size, lead().sent <= 1 << 20, lead().read <= 3 << 20];""",
+        [1, True, True],
     ),
     "idle channels beside a bot and an observer report no problem": (
         """const [anna, ben] = await pair();

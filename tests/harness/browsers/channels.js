@@ -47,14 +47,23 @@
     };
   };
 
-  /** Return a function that returns the highest `bufferedAmount` of any data channel from now on. */
-  globalThis.watchBuffers = () => {
-    const { send } = RTCDataChannel.prototype;
-    let most = 0;
-    RTCDataChannel.prototype.send = function (data) {
-      send.call(this, data);
-      most = Math.max(most, this.bufferedAmount);
+  /** Return a function that returns by how many bytes the sent frames and the reading of a Blob were at most ahead of the received frames. */
+  globalThis.watchLead = () => {
+    const [{ send }, { slice }] = [RTCDataChannel.prototype, Blob.prototype];
+    const { get, set } = Object.getOwnPropertyDescriptor(RTCDataChannel.prototype, "onmessage");
+    const most = { sent: 0, read: 0 };
+    let [sent, received] = [0, 0];
+    RTCDataChannel.prototype.send = function (frame) {
+      most.sent = Math.max(most.sent, (sent += frame.length - 5) - received);
+      send.call(this, frame);
     };
+    Blob.prototype.slice = function (start, end) {
+      most.read = Math.max(most.read, end - received);
+      return slice.call(this, start, end);
+    };
+    Object.defineProperty(RTCDataChannel.prototype, "onmessage", { get, set(listener) {
+      set.call(this, listener && ((event) => ((received += event.data.byteLength - 5), listener(event))));
+    } });
     return () => most;
   };
 
