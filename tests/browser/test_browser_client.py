@@ -295,7 +295,7 @@ async def test_js_client_example_in_the_docs_runs_unchanged(meeting: Meeting, sh
     modules = web.static("/", str(files("palaver.http") / "static"))
     server = await meeting.enter_context(serve_application(web.get("/", index), modules))
     page = (await meeting.open(server)).page
-    ben = await meeting.join("ben")
+    ben = await meeting.join("ben", "p2p" if 'call: "p2p"' in example else "node")  # either may open the room
     await page.get_by_role("button").click()
     await ben.wait_until_connected(2)
     await ben.wait_for_video("anna")
