@@ -121,8 +121,11 @@ class RelayDoors:
         route = self._match(head)
         if route is None:
             return self._others.handle_request(transport, peer, head, rest, release)
+        if route["api"] == b"peers":
+            return _NO_DISCOVERY
         if route["api"]:
-            return _NO_DISCOVERY if route["api"] == b"peers" else _send_and_close(transport, _new_id_response())
+            _send_and_close(transport, _ID_RESPONSE + random_id().encode())
+            return None
         upgrade = self._parse_upgrade(_target_of(route), head, peer)
         if isinstance(upgrade, HttpRefusal):
             return upgrade
@@ -136,9 +139,10 @@ class RelayDoors:
             caller = self.context.access.admit_anonymous(upgrade.address, application, upgrade.origins, now)
             socket = self._new_socket(upgrade.target, transport, caller)
         except ProtocolError as error:
-            return _send_and_close(transport, self._refusal(upgrade, error))
-        release()
-        socket.open(upgrade.response, _descriptor_of(transport), rest)
+            _send_and_close(transport, self._refusal(upgrade, error))
+        else:
+            release()
+            socket.open(upgrade.response, _descriptor_of(transport), rest)
         return None
 
     def _match(self, head: bytes) -> re.Match[bytes] | None:
@@ -211,10 +215,6 @@ def _target_of(route: re.Match[bytes]) -> _Target:
         return _Target(PeerJsSocket, parameters.get("key", "peerjs"), parameters.get("id", ""), token)
     application = unquote((route["application"] or b"").decode("latin-1")).strip("/")
     return _Target(YWebrtcSocket, application or YWebrtcSocket.door, "", token)
-
-
-def _new_id_response() -> bytes:
-    return _ID_RESPONSE + random_id().encode()
 
 
 def _send_and_close(transport: asyncio.Transport, response: bytes) -> None:

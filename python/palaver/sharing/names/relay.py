@@ -161,7 +161,7 @@ class NameRelay:
         Must be called between the start of a link and its first message. `is_ready`: this node knows its cluster.
         """
         view = sorted(owners)
-        if (members, view, is_ready) == (self._views.keys(), self._view, self._is_ready):
+        if self._views.keys() == members and (view, is_ready) == (self._view, self._is_ready):
             return
         self.directory.is_complete = False
         for member in self._views.keys() - members:
@@ -196,7 +196,8 @@ class NameRelay:
     def _announce_moved(self) -> Iterator[tuple[NodeIncarnation, wire.NameRelease]]:
         """Announce the listeners whose names have a new owner, and yield the withdrawals for the old owners."""
         for claim in [*self._claims.values()]:
-            if (owner := self.owner_of(claim.name)) != claim.owner and self._claims.pop(claim.number, None):
+            if claim.number in self._claims and (owner := self.owner_of(claim.name)) != claim.owner:
+                del self._claims[claim.number]
                 yield claim.owner, wire.NameRelease(claim.name, claim.number)
                 self._announce(claim, owner)
         for name, topic in self._topics.items():
