@@ -60,21 +60,21 @@ class ProtocolAdapters:
         ask_node: Callable[[str, bytes], Awaitable[AdminResponse | None]] | None,
         administer: Callable[[AdminRequest], Awaitable[AdminResponse]],
         create_agent_token: Callable[..., str],
-        turn: BuiltInTurn,
         engine_refusal: EngineRefusal = lambda clients: None,
         ask_owner: AskOwner | None = None,
         open_recording: Callable[[str, str, str], Awaitable[BufferedReader]] | None = None,
+        turn: BuiltInTurn | None = None,
     ) -> None:
         """Create the protocol adapters (doors) that the settings enable.
 
         `node` returns the id of this node, or an empty string without a cluster. `ask_node` sends an admin request to another
         node. `administer` executes an admin operation at the node that owns the room. `create_agent_token` returns a token for
         an identity, a room and further grants, or raises LookupError. `ask_node` and `ask_owner` are only needed in a cluster.
-        `open_recording(id, name, room)` opens a file of a room's recording, or raises ProtocolError.
+        `open_recording(id, name, room)` opens a file of a room's recording, or raises ProtocolError. `turn` serves /ice-servers.
         """
         self.entrances: list[Entrance] = [_recordings_entrance(administer, open_recording)] if open_recording else []
         """All entrances of the enabled doors."""
-        self.entrances += ice_server_entrances(plane, turn)
+        self.entrances += ice_server_entrances(plane, turn) if turn else []
         self.operations: tuple[Operation, ...] = ()
         """Internal admin operations that other nodes of the cluster call on this node."""
         stream_keys: StreamKeys | None = None
