@@ -218,6 +218,7 @@ async def test_channels_deliver_each_message_or_name_the_cause(
 PROGRAM = """
 const client = new Palaver("ws://NODE/v1");
 await client.join({ room: "anonymous-garden", anonymous: true });
+callOf(client).channel("other"); // the next line must get the same call
 const [chat, log] = [callOf(client).channel("chat"), []];
 chat.on("open", () => log.push("open"));
 chat.on("message", ({ data }) => log.push(data));

@@ -22,6 +22,7 @@ import type { Palaver } from "./palaver.js";
 export { MediaNodeCall, PeerToPeerCall };
 /**
  * Create a `MediaNodeCall` or a `PeerToPeerCall`, as `client.room.call` requires. Throw `wrong_state` before the client has joined.
+ * Return the client's peer-to-peer call again while that is open.
  *
  * After a reconnect the room may have been created again with the other kind of call. The call then emits the problem `other_call`, and the
  * application must close the call and create a new one.
