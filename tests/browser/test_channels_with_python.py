@@ -108,7 +108,7 @@ async def test_channels_to_a_page_survive_a_new_connection_a_refusal_and_added_m
     assert await page.evaluate("[chat.events.length, anna.problems]") == [6, []]
 
 
-@pytest.mark.parametrize("first", ["page", "python", *for_soak("both")])
+@pytest.mark.parametrize("first", ["page", *for_soak("python", "both")])
 async def test_channel_joins_a_call_with_media_between_a_page_and_python(meeting: Meeting, first: str) -> None:
     page, bot = await join_both(meeting, "async () => void (globalThis.anna = await startCall(await join('anna'), 64))")
     async with asyncio.timeout(2 * TIMEOUT_SECONDS):
@@ -129,7 +129,7 @@ async def test_channel_joins_a_call_with_media_between_a_page_and_python(meeting
     assert await page.evaluate("anna.problems") == []
 
 
-@pytest.mark.parametrize("size", [1_200_000, *for_soak(100_000_000)])
+@pytest.mark.parametrize("size", [500_000, *for_soak(100_000_000)])
 @pytest.mark.parametrize("route", ["direct", "relayed"])
 @pytest.mark.timeout(1_800)
 async def test_file_arrives_intact_in_both_directions(

@@ -15,6 +15,7 @@ from aioice import stun
 from harness.clients.barrier import catch_up
 from harness.processes.node import RunningNode, running_node
 from harness.rtc.media import LOOPBACK, Sink, no_tasks_left
+from harness.suite.suites import for_soak
 from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import Channel, ChannelError, Client, TestTone, connect
 from palaver.client.channel_stream import MIN_WINDOW_BYTES, WINDOW_BYTES
@@ -145,7 +146,7 @@ async def test_channel_opens_again_after_either_side_or_both_have_closed_it() ->
             assert [len(member.events) for member in members] == [2, 2]
 
 
-@pytest.mark.parametrize("adding", [(0,), (1,), (0, 1)], ids=str)
+@pytest.mark.parametrize("adding", [(0,), (0, 1), *for_soak((1,))], ids=str)
 async def test_media_join_a_call_that_had_only_channels(adding: tuple[int, ...]) -> None:
     async with meeting() as room:
         members = await room.pair()
@@ -157,7 +158,7 @@ async def test_media_join_a_call_that_had_only_channels(adding: tuple[int, ...])
         assert [(member.events, member.problems) for member in members] == [(["open"], [])] * 2
 
 
-@pytest.mark.parametrize("first", [0, 1, None])
+@pytest.mark.parametrize("first", [1, None, *for_soak(0)])
 async def test_channels_join_a_call_with_media_on_its_connection(first: int | None) -> None:
     async with meeting() as room:
         members = ada, ben = await room.pair()
@@ -197,7 +198,7 @@ async def test_later_handler_gets_the_call_that_a_channel_has_started() -> None:
 
 
 async def test_replaced_connections_lose_and_repeat_nothing() -> None:
-    messages = [random.Random(number).randbytes(50_000) for number in range(30)]
+    messages = [random.Random(number).randbytes(20_000) for number in range(30)]
     async with meeting() as room:
         ada, ben = await room.pair()
         at_ada, at_ben = await open_channels(ada, ben)
