@@ -224,6 +224,7 @@ def answer_request_slow_path(
     keys = request.all("sec-websocket-key")
     if path != policy.path:
         advice = f"a client requested the path {quote_untrusted(path)}, but gateway.path is {policy.path}"
+        advice += ", and y-webrtc's path is /y-webrtc" if path == "/" and keys else ""
         return HttpRefusal(HTTPStatus.NOT_FOUND, "not found", advice=advice)
     origins = request.all("origin") or ([] if keys else parse_qs(query).get("origin", []))
     refusal = origin_refusal(request, origins, policy)

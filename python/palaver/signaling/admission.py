@@ -627,8 +627,8 @@ class RefusedJoins:
         self._wall = wall
         self._claims_of = claims_of
         self._ipv6_prefix = ipv6_prefix
-        self._by_key: OrderedDict[tuple[str, str, str, str], RefusedJoin] = OrderedDict()
-        """Refusals by address, reason, identity and room, in the order of their last occurrence."""
+        self._by_key: OrderedDict[tuple[str, str, str, str, str], RefusedJoin] = OrderedDict()
+        """Refusals by address, reason, identity, room and distinct message, in the order of their last occurrence."""
         self._of_address: Counter[str] = Counter()
         self._number = count(1).__next__
 
@@ -637,13 +637,19 @@ class RefusedJoins:
         self._drop_old()
         return [*reversed(self._by_key.values())]
 
-    def record(self, address: str, reason: str, message: str, identity: str = "", room: str = "") -> None:
-        """Record a refusal. Tokens, keys and passwords are redacted, even if a user has pasted one into a wrong field."""
+    def record(
+        self, address: str, reason: str, message: str, identity: str = "", room: str = "", *, is_distinct: bool = False
+    ) -> None:
+        """Record a refusal. Tokens, keys and passwords are redacted, even if a user has pasted one into a wrong field.
+
+        `is_distinct`: the refusal shares its entry only with refusals that have the same message.
+        """
         now = self._wall()
         identity, room, message = map(remove_secrets, (identity, room, message))
-        key, source = (address, reason, identity, room), limit_key(address, self._ipv6_prefix)
+        key = address, reason, identity, room, message if is_distinct else ""
+        source = limit_key(address, self._ipv6_prefix)
         if key not in self._by_key and self._of_address[source] >= MAX_REFUSALS_PER_ADDRESS:
-            key, address, identity, room = (source, reason, "", ""), source, "", ""
+            key, address, identity, room = (source, reason, "", "", ""), source, "", ""
         refusal = self._by_key.get(key)
         if refusal is None:
             refusal = RefusedJoin(self._number(), address, reason, identity, room, message, since=now, last=now)

@@ -9,6 +9,7 @@ from contextlib import asynccontextmanager
 from urllib.parse import urlencode
 
 import aiohttp
+import jwt
 import pytest
 from aiohttp import web
 from aiohttp.test_utils import TestServer
@@ -92,7 +93,8 @@ async def test_doors_refuse_clients_without_a_token_by_default_and_name_the_sett
 
 async def test_page_of_another_origin_is_refused_and_a_program_is_admitted():
     async with running_node(anonymous=OPEN) as node, doors(node.url) as door:
-        assert "does not list" in error_of((await door.claim("alice", origin="https://other.example"))[1])
+        refusal = error_of((await door.claim("alice", origin="https://other.example"))[1])
+        assert refusal.endswith("does not list the origin of this page: 'https://other.example'")
         await door.peer("alice", origin=None)
 
 
@@ -211,8 +213,8 @@ async def test_reload_without_the_origin_ends_its_anonymous_sockets():
 
 @pytest.mark.parametrize(
     "message",
-    ["{", "[]", '{"type":"NEW"}', '{"type":"OFFER"}', '{"type":"publish"}', '{"type":"OFFER","dst":7}', "[" * 100_000,
-     '{"type":"OFFER","dst":"a","data":' + "[" * 100_000, json.dumps({"type": "subscribe", "topics": ["t" * 1025]})],
+    ["{", "[]", '{"type":"NEW"}', '{"type":"EXPIRE"}', '{"type":"publish"}', "[" * 100_000,
+     '{"type":"OFFER","dst":"a","data":' + "[" * 100_000],
     ids=lambda message: message[:24],
 )  # fmt: skip
 async def test_malformed_message_is_answered_with_its_cause_and_ends_the_socket(message):
@@ -230,7 +232,87 @@ async def test_oversized_input_is_refused():
         assert "128 printable" in error_of((await door.claim("alice", key="a\nb"))[1])
         alice = await door.peer("alice")
         await alice.send_json(offer("bob", payload="x" * 300_000))
+        assert "262144 bytes (gateway.max_message_bytes)" in error_of(await receive(alice))
         assert (await alice.receive()).data == 1009
+
+
+async def test_lone_surrogates_are_replaced_and_relayed():
+    async with running_node(anonymous=OPEN) as node, doors(node.url) as door:
+        alice, editor = await door.peer("alice"), await door.subscriber("notes")
+        await alice.send_json(offer("alice", payload={"nickname": "Al\ud83d"}))
+        assert await receive(alice) == offer("alice", "alice", {"nickname": "Al\ufffd"})
+        await editor.send_json(publication("notes", "\ude00"))
+        assert await receive(editor) == publication("notes", "\ufffd")
+
+
+async def test_offer_without_a_valid_destination_expires_and_the_socket_stays():
+    async with running_node(anonymous=OPEN) as node, doors(node.url) as door:
+        alice = await door.peer("alice")
+        for fields in {"dst": 42}, {"dst": ""}, {"dst": None}, {"dst": {"id": "bob"}}, {}:
+            await alice.send_json({"type": "OFFER", "payload": "sdp"} | fields)
+            await alice.send_json({"type": "CANDIDATE", "payload": "candidate"} | fields)
+            assert await receive(alice) == {"type": "EXPIRE", "src": fields.get("dst"), "dst": "alice"}
+        await alice.send_json(offer("alice"))
+        assert await receive(alice) == offer("alice", "alice")
+
+
+async def test_own_token_of_an_application_is_a_secret_and_a_palaver_token_is_never_anonymous():
+    async with running_node(anonymous=OPEN) as node, doors(node.url) as door:
+        for number, token in enumerate([jwt.encode({"sub": "alice"}, "k" * 32), "a.b.c", "x" * 1500]):
+            first = await door.peer(f"alice{number}", token)
+            assert (await contest(door, first, f"alice{number}", token + "x"))["type"] == "ID-TAKEN"
+            await door.peer(f"alice{number}", token)
+            assert (await receive(first))["type"] == "ID-TAKEN"
+        anonymous, _ = await door.subscriber("notes"), await door.subscriber("notes", path="/y-webrtc?token=mine")
+        assert await receive(anonymous) == publication("notes", "announce")
+        for token in node.token("bob", "game")[:-2], jwt.encode({"video": 7}, "k" * 32):
+            assert "token" in error_of((await door.claim("bob", token))[1])
+            assert (await door.session.get(f"{door.base}/y-webrtc?token={token}", headers=UPGRADE)).status == 401
+
+
+async def test_long_topic_is_refused_and_the_other_topics_of_its_socket_work():
+    async with running_node(anonymous=OPEN) as node, doors(node.url) as door:
+        editor, topic = await door.socket("/y-webrtc"), "t" * 1025
+        for message in {"type": "subscribe", "topics": [topic, "notes"]}, publication(topic, 1):
+            await editor.send_json(message)
+            assert "at most 1024 characters: 'ttt" in (await receive(editor))["message"]
+        await editor.send_json(publication("notes", 2))
+        assert await receive(editor) == publication("notes", 2)
+        assert [refusal.times for refusal in node.node.plane.refused_joins.recent()] == [2]
+
+
+async def test_peerjs_works_under_the_paths_of_other_protocols():
+    async with running_node(anonymous=OPEN, doors={"livekit": True, "whip": True}) as node, doors(node.url) as door:
+        for path in "/rtc/", "/whip/", "/twirp/", "/y-webrtc/":
+            id = await (await door.session.get(f"{door.base}{path}peerjs/id?ts=1.5&version=1.5.5")).text()
+            assert len(id) == 36
+            await door.peer(id, path=path)
+            assert "list its ids" in await (await door.session.get(f"{door.base}{path}peerjs/peers?ts=1.5")).text()
+        await door.subscriber("notes", path="/y-webrtc/id")
+
+
+async def test_each_library_and_cause_has_one_row_in_the_list_of_refusals(caplog):
+    parts = {"anonymous": OPEN, "http": {"admin_token": ADMIN_TOKEN}, "auth": {"leeway_seconds": 0.0}}
+    async with running_node(**parts) as node, doors(node.url) as door:
+        banned = await door.peer("mallory", node.token("mallory", "game"))
+        await node.ask("/v1/bans", "POST", {"identity": "mallory", "reason": "spam"})
+        assert error_of(await receive(banned)) == "you are banned: spam"
+        assert "a client is disconnected: peerjs: you are banned: spam" in caplog.messages
+        await node.ask("/v1/bans", "POST", {"identity": "eve"})
+        assert error_of((await door.claim("eve", node.token("eve", "game")))[1]) == "you are banned"
+
+        await door.claim("alice", node.token("alice", "game", ttl_seconds=-1))
+        muted = node.token("bob", "game", canPublish=False)
+        assert error_of((await door.claim("bob", muted))[1]).endswith("canPublish")
+        await door.session.get(f"{door.base}/y-webrtc?token={muted}", headers=UPGRADE)
+        for origin in "https://one.example", "https://two.example":
+            await door.claim("carol", origin=origin)
+        await door.session.get(f"{door.base}/", headers=UPGRADE)
+
+        rows = [(row.identity, row.message) for row in reversed(node.node.plane.refused_joins.recent())]
+        assert [identity for identity, _ in rows] == ["mallory", "eve", "alice", "bob", "bob", "", "", ""]
+        endings = ["expired", "canPublish", "canPublish by default", "one.example'", "two.example'", "/y-webrtc"]
+        assert all(ending in message for ending, (_, message) in zip(endings, rows[2:], strict=True)), rows
 
 
 async def test_limit_of_names_counts_both_doors_by_address_and_is_named():
@@ -268,10 +350,10 @@ async def exchange_at(first, second, number):
     return alice
 
 
-async def contest(door, holder, id):
+async def contest(door, holder, id, token="other"):
     answering = asyncio.create_task(receive(holder))  # aiohttp answers pings only while it receives
     try:
-        return (await door.claim(id, "other"))[1]
+        return (await door.claim(id, token))[1]
     finally:
         answering.cancel()
 

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from jwt.utils import base64url_decode
+
 from palaver.auth.anonymous import SWITCHED_OFF, WRONG_ORIGIN, AddressBudget
+from palaver.gateway.refusal import quote_untrusted
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.joins import JoinAuthorizationRequest
 from palaver.rooms.rights import ClaimOverrides, Claims
@@ -72,7 +76,7 @@ class RelayAccess:
     async def admit_token(self, address: str, application: str, token: str, *, carries_media: bool) -> Caller:
         """Verify a token, and ask the application as for a join of the token's room."""
         plane = self._plane
-        claims = await plane.auth.verify_at_door(token, address, is_server=False)
+        claims = await plane.auth.verify_at_door(token, address, is_server=False, lists_refusal=False)
         if claims.invitation:
             raise ProtocolError("forbidden", "an invitation opens only its room: use a token", need="token")
         room = claims.grants.room or application
@@ -110,12 +114,21 @@ class RelayAccess:
             self._plane.anonymous.refusals["names_per_address"] += 1
             raise ProtocolError("limit", f"anonymous.names_per_address allows this address {limit} ids and topics")
 
+    def known_claims(self, token: str) -> Claims | None:
+        """Return the claims of a correctly signed token, even if it has expired."""
+        return self._plane.auth.known_claims(token)
+
+    def list_refusal(self, address: str, claims: Claims | None, reason: str, cause: str) -> None:
+        """Add a refusal to the admin API's list, with one row for each cause."""
+        identity, room = ("", "") if claims is None else (claims.identity, claims.grants.room)
+        self._plane.refused_joins.record(address, reason, cause, identity, room, is_distinct=True)
+
     def _check_origins(self, origins: Sequence[str]) -> None:
         anonymous = self._plane.anonymous
         if not anonymous.allows_origin(origins):
             anonymous.refusals["origins"] += 1
-            cause = WRONG_ORIGIN if anonymous.settings.origins else SWITCHED_OFF
-            raise ProtocolError("forbidden", f"the client has no token, and {cause}", need="anonymous")
+            cause = f"{WRONG_ORIGIN}: {quote_origins(origins)}" if anonymous.settings.origins else SWITCHED_OFF
+            raise ProtocolError("forbidden", f"the client has no Palaver token, and {cause}", need="anonymous")
 
     async def _ask_application(self, claims: Claims, room: str, address: str) -> Claims:
         plane = self._plane
@@ -140,6 +153,21 @@ class RelayAccess:
         return ClaimOverrides(plane.wall(), claims, reply.role, reply.grants, reply.name, reply.attributes).claims
 
 
+def is_palaver_token(token: str) -> bool:
+    """Return whether a value is a JWT with the claim `video`, valid or not. Applications also pass tokens of their own."""
+    if token.count(".") != 2:
+        return False
+    try:
+        claims = json.loads(base64url_decode(token.split(".")[1]))
+    except (ValueError, RecursionError):
+        return False
+    return isinstance(claims, dict) and "video" in claims
+
+
+def quote_origins(origins: Sequence[str]) -> str:
+    return quote_untrusted(", ".join(origins))
+
+
 def _charged(caller: Caller, now: float) -> Caller:
     if (refusal := caller.budget.charge(0, now)) is not None:
         raise caller.refuse_rate(refusal)
@@ -157,9 +185,12 @@ def _check_grants(claims: Claims, *, carries_media: bool) -> None:
     grants = claims.grants
     needs = {
         "canSubscribe": grants.can_subscribe,
-        "canPublishData": grants.can_publish_data and not grants.hidden and claims.role != "observer",
         "canPublish": not carries_media or (grants.can_publish and not grants.can_publish_sources),
+        "canPublishData": grants.can_publish_data and not grants.hidden and claims.role != "observer",
     }
     for need, is_granted in needs.items():
         if not is_granted:
-            raise ProtocolError("forbidden", f"this door needs a token with the unrestricted grant {need}", need=need)
+            hint = (
+                ", which follows canPublish by default" if need == "canPublishData" and not grants.can_publish else ""
+            )
+            raise ProtocolError("forbidden", f"the token needs the unrestricted grant {need}{hint}", need=need)

@@ -6,6 +6,7 @@ import asyncio
 import re
 import secrets
 from collections.abc import Callable, Sequence
+from hashlib import sha256
 from typing import Final, Literal
 
 import msgspec
@@ -18,7 +19,7 @@ from palaver.protocol.errors import ProtocolError
 from palaver.sharing.names.relay import Claim
 
 MAX_ID_CHARACTERS: Final = 256
-"""Maximum length of an id, and of the random token with which an anonymous client can take its id again."""
+"""Maximum length of an id, and of a secret that is kept without hashing."""
 PROBE_SECONDS: Final = 2.0
 """Time in which the holder of an id must answer a ping when another client claims the id, in seconds."""
 FRESH_PONG_SECONDS: Final = 0.25
@@ -37,7 +38,15 @@ class _Message(Struct, omit_defaults=True, gc=False):
     payload: msgspec.Raw = msgspec.Raw(b"null")
 
 
+class _Undeliverable(Struct, gc=False):
+    """Message whose `dst` is no id. PeerJS sends any argument of `connect()` there."""
+
+    type: Literal["OFFER", "ANSWER", "CANDIDATE"]
+    dst: msgspec.Raw = msgspec.Raw(b"null")
+
+
 _decoder: Final = msgspec.json.Decoder(_Message)
+_undeliverable_decoder: Final = msgspec.json.Decoder(_Undeliverable)
 
 
 def random_id() -> str:
@@ -50,8 +59,8 @@ def check_id(id: str, token: str, caller: Caller) -> None:
     """Raise ProtocolError unless a client may claim this id."""
     if not (id and token):
         raise ProtocolError("invalid_params", "No id, token, or key supplied to websocket server")
-    if len(id) > MAX_ID_CHARACTERS or (caller.claims is None and len(token) > MAX_ID_CHARACTERS):
-        raise ProtocolError("invalid_params", f"an id or a token must have at most {MAX_ID_CHARACTERS} characters")
+    if len(id) > MAX_ID_CHARACTERS:
+        raise ProtocolError("invalid_params", f"an id must have at most {MAX_ID_CHARACTERS} characters")
     if caller.claims is not None and id != caller.claims.identity and not _RANDOM_ID.fullmatch(id):
         raise ProtocolError("forbidden", "with a token, use its identity as the id, or no id", need="identity")
 
@@ -75,6 +84,8 @@ class PeerJsSocket(RelaySocket):
         super().__init__(context, transport, caller)
         self._peer_id = id
         secret = token if caller.claims is None else caller.claims.identity  # a renewed token takes its id again
+        if len(secret) > MAX_ID_CHARACTERS:
+            secret = sha256(secret.encode()).hexdigest()
         self._claim: Claim | None = Claim(self._prefix + id, secret.encode(), self)
         self._early: list[bytes] | None = []
         self._on_alive: Callable[[], None] | None = None
@@ -110,13 +121,23 @@ class PeerJsSocket(RelaySocket):
     def _handle(self, message: bytes) -> None:
         if message == _HEARTBEAT:
             return
-        parsed: _Message = decode_message(_decoder, message)
+        try:
+            parsed: _Message = decode_message(_decoder, message)
+        except ProtocolError:
+            return self._expire(message)
         if parsed.dst:
             self._relay(parsed)
         elif parsed.type == "LEAVE":
             self.close()
         elif parsed.type != "HEARTBEAT":
-            raise ProtocolError("invalid_params", f"a message of the type {parsed.type} needs a dst")
+            self._expire(message)
+
+    def _expire(self, message: bytes) -> None:
+        """Answer a message without a valid `dst` as one for an absent id. Raise ProtocolError if it has another fault."""
+        parsed: _Undeliverable = decode_message(_undeliverable_decoder, message)
+        if parsed.type != "CANDIDATE":  # candidates accompany an offer or an answer, and each EXPIRE is an error event
+            self._context.expired += 1
+            self.send_frame(json_frame(_Message("EXPIRE", parsed.dst, self._peer_id)))
 
     def _relay(self, message: _Message) -> None:
         """Encode a message anew with its true sender. Only the payload, a single JSON value, is copied from the client."""

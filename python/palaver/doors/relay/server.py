@@ -9,7 +9,7 @@ from http import HTTPStatus
 from typing import Any, Final, NamedTuple
 from urllib.parse import parse_qsl, unquote
 
-from palaver.doors.relay.access import Caller, RelayAccess
+from palaver.doors.relay.access import Caller, RelayAccess, is_palaver_token, quote_origins
 from palaver.doors.relay.peerjs import PeerJsSocket, check_id, expiry_frame, random_id
 from palaver.doors.relay.socket import POLICY_VIOLATION, RelayContext, RelaySocket, name_prefix
 from palaver.doors.relay.y_webrtc import YWebrtcSocket
@@ -19,7 +19,7 @@ from palaver.gateway import ClientGateway
 from palaver.gateway.connection_table import HttpRequestHandler
 from palaver.gateway.frames import close_frame
 from palaver.gateway.handshake import AcceptedUpgrade, parse_request, split_list, upgrade_refusal
-from palaver.gateway.refusal import HttpRefusal
+from palaver.gateway.refusal import REFUSED, HttpRefusal
 from palaver.gateway.socket_transport import SocketTransport
 from palaver.native import upgrade_request
 from palaver.protocol.errors import ProtocolError
@@ -31,10 +31,12 @@ MAX_QUERY_PARAMETERS: Final = 16
 CHECKS_PER_TICK: Final = 4000
 """Number of sockets whose access is checked again in one tick: about 10 ms of work."""
 _ROUTE: Final = re.compile(
-    rb"GET (?P<path>/y-webrtc(?:/(?P<application>[^ ?]*))?|[^ ?]*/(?:(?P<peerjs>peerjs)|(?P<api>id|peers)))"
+    rb"GET (?P<path>/y-webrtc(?:/(?P<application>[^ ?]*)(?!(?<=/id)\?ts=|(?<=/peers)\?ts=|(?<=/peerjs)\?key=))?"
+    rb"|[^ ?]*/(?:(?P<peerjs>peerjs)|(?P<api>id|peers)))"
     rb"(?:\?(?P<query>[^ ]*))? HTTP/"
 )
-"""Pattern of the request lines of both doors. PeerJS puts its options `path` and `key` in front of its routes."""
+"""Pattern of the request lines of both doors. PeerJS puts its options `path` and `key` in front of its routes. Its `path` may be
+that of another door, so the first parameter that the library sends, `ts` or `key`, decides."""
 _ID_RESPONSE: Final = (
     b"HTTP/1.1 200 OK\r\nAccess-Control-Allow-Origin: *\r\nCache-Control: no-store\r\nConnection: close\r\n"
     b"Content-Type: text/plain\r\nContent-Length: 36\r\n\r\n"
@@ -49,11 +51,8 @@ class _Target(NamedTuple):
     application: str
     id: str
     token: str
-
-    @property
-    def has_token(self) -> bool:
-        """Whether `token` is meant for the node. Without that option, PeerJS sends some random characters in its place."""
-        return self.token.count(".") == 2 if self.kind is PeerJsSocket else bool(self.token)
+    has_token: bool
+    """Whether `token` is meant for the node. Without that option, PeerJS sends some random characters in its place."""
 
 
 class _Upgrade(NamedTuple):
@@ -147,7 +146,9 @@ class RelayDoors:
 
     def _match(self, head: bytes) -> re.Match[bytes] | None:
         route = _ROUTE.match(head)
-        if route is None or route["path"] == self._own_path or (route["api"] and self._others.serves(head)):
+        if route is None or route["path"] == self._own_path:
+            return None
+        if route["api"] and not (route["query"] or b"").startswith(b"ts=") and self._others.serves(head):
             return None
         return route
 
@@ -172,7 +173,8 @@ class RelayDoors:
         target, policy = upgrade.target, self._gateway.policy
         try:
             if self._settings.tree.doors.check_origins and not policy.origin_allowed(upgrade.origins, [upgrade.host]):
-                raise ProtocolError("forbidden", "gateway.origins does not list the origin of this page", need="origin")
+                cause = f"gateway.origins does not list the origin of this page: {quote_origins(upgrade.origins)}"
+                raise ProtocolError("forbidden", cause, need="origin")
             caller = await self.context.access.admit_token(
                 upgrade.address, target.application, target.token, carries_media=target.kind.carries_media
             )
@@ -199,22 +201,24 @@ class RelayDoors:
 
         PeerJS shows its application only errors that arrive on a WebSocket. y-webrtc only backs off if no WebSocket opens.
         """
-        kind = upgrade.target.kind
-        self.context.record_refusal(kind.door, upgrade.address, error)
+        target, kind = upgrade.target, upgrade.target.kind
+        claims = self.context.access.known_claims(target.token) if target.has_token else None
+        text = self.context.record_refusal(kind.door, upgrade.address, claims, error, REFUSED)
         if kind is PeerJsSocket:
-            return upgrade.response + kind.error_frame(str(error)) + close_frame(POLICY_VIOLATION)
+            return upgrade.response + kind.error_frame(text) + close_frame(POLICY_VIOLATION)
         status = HTTPStatus(HTTP_STATUS.get(error.reason, HTTPStatus.BAD_REQUEST))
-        return HttpRefusal(status, str(error)).response()
+        return HttpRefusal(status, text).response()
 
 
 def _target_of(route: re.Match[bytes]) -> _Target:
     query = b"&".join((route["query"] or b"").split(b"&", MAX_QUERY_PARAMETERS)[:MAX_QUERY_PARAMETERS])
     parameters = dict(parse_qsl(query.decode("latin-1")))
     token = parameters.get("token", "")
+    has_token = is_palaver_token(token)
     if route["peerjs"]:
-        return _Target(PeerJsSocket, parameters.get("key", "peerjs"), parameters.get("id", ""), token)
+        return _Target(PeerJsSocket, parameters.get("key", "peerjs"), parameters.get("id", ""), token, has_token)
     application = unquote((route["application"] or b"").decode("latin-1")).strip("/")
-    return _Target(YWebrtcSocket, application or YWebrtcSocket.door, "", token)
+    return _Target(YWebrtcSocket, application or YWebrtcSocket.door, "", token, has_token)
 
 
 def _send_and_close(transport: asyncio.Transport, response: bytes) -> None:

@@ -13,10 +13,12 @@ import msgspec
 from palaver.doors.relay.access import Caller, RelayAccess
 from palaver.gateway import WebSocketConnection
 from palaver.gateway.connection_table import ConnectionTable
-from palaver.gateway.refusal import LIMIT_EXCEEDED, REFUSED
+from palaver.gateway.refusal import LIMIT_EXCEEDED
+from palaver.native import replace_lone_surrogates
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.codec import TEXT, data_frame
-from palaver.protocol.errors import ProtocolError
+from palaver.protocol.errors import REASONS, ProtocolError
+from palaver.rooms.rights import Claims
 from palaver.sharing.names.relay import NAME_PREFIX, NameRelay
 
 POLICY_VIOLATION: Final = 1008
@@ -29,6 +31,8 @@ CLOSE_CODES: Final[dict[str, int]] = {
     "token_invalid": CloseCode.BAD_TOKEN,
     "token_revoked": CloseCode.BAD_TOKEN,
 }
+DISCONNECTED: Final = "a client is disconnected: %s"
+MESSAGE_REFUSED: Final = "a client's message is refused: %s"
 
 _encode = msgspec.json.Encoder().encode
 
@@ -60,13 +64,21 @@ class RelayContext:
     refusals: Counter[tuple[str, str]] = field(default_factory=Counter)
     """Number of refused clients and messages, by door and error code."""
 
-    def record_refusal(self, door: str, address: str, error: ProtocolError) -> None:
-        """Count a refusal, and show its cause to the operator, because these libraries show little to their users."""
+    def record_refusal(self, door: str, address: str, claims: Claims | None, error: ProtocolError, event: str) -> str:
+        """Count a refusal, and show its cause to the operator, because these libraries show little to their users.
+
+        `event` is the log message, with %s for the cause, or empty. Return the text for the client.
+        """
+        text = str(error)
+        if (
+            error.reason == "banned"
+        ):  # the text is the operator's reason or speaks of a room, and no error code goes with it
+            text = "you are banned" if text == REASONS["banned"][2] else f"you are banned: {text}"
         self.refusals[door, error.reason] += 1
-        cause = f"{door}: {error}"
-        self.table.report_refusal(address, error.reason, cause)
-        is_limit = error.reason in ("limit", "rate_limited")
-        self.table.limit_log.warn(f"{door} {error.reason}", cause, address, LIMIT_EXCEEDED if is_limit else REFUSED)
+        self.access.list_refusal(address, claims, error.reason, f"{door}: {text}")
+        if event:
+            self.table.limit_log.warn(f"{door} {error.reason}", f"{door}: {text}", address, event)
+        return text
 
 
 class RelaySocket(WebSocketConnection):
@@ -121,9 +133,21 @@ class RelaySocket(WebSocketConnection):
 
     def refuse(self, error: ProtocolError) -> None:
         """Tell the client why it is refused, and close the socket."""
-        self._context.record_refusal(self.door, self.address, error)
-        self.send_frame(self.error_frame(str(error)))
-        self.close(CLOSE_CODES.get(error.reason, POLICY_VIOLATION), str(error))
+        text = self._send_error(error, LIMIT_EXCEEDED if error.reason in ("limit", "rate_limited") else DISCONNECTED)
+        self.close(CLOSE_CODES.get(error.reason, POLICY_VIOLATION), text)
+
+    def reject_oversized(self) -> None:
+        """Also name the limit in a message, because the libraries do not show the reason of a close."""
+        rule = f"a message must have at most {self._reader.max_message_bytes()} bytes (gateway.max_message_bytes)"
+        if self.is_open:
+            self._send_error(ProtocolError("too_large", rule), "")  # the close is logged
+        super().reject_oversized()
+
+    def _send_error(self, error: ProtocolError, event: str) -> str:
+        """Record a refusal, and tell the client. Return the text that was sent."""
+        text = self._context.record_refusal(self.door, self.address, self.caller.claims, error, event)
+        self.send_frame(self.error_frame(text))
+        return text
 
     def check_access(self) -> None:
         """Close the socket if its client would no longer be admitted."""
@@ -164,8 +188,10 @@ class RelaySocket(WebSocketConnection):
 
 
 def decode_message(decoder: msgspec.json.Decoder[Any], message: bytes) -> Any:
-    """Return a decoded message. Raise ProtocolError invalid_params."""
+    """Return a decoded message, with U+FFFD for each lone surrogate. Raise ProtocolError invalid_params."""
     try:
         return decoder.decode(message)
     except (msgspec.DecodeError, UnicodeError, RecursionError) as error:
+        if (repaired := replace_lone_surrogates(message, False)) != message:
+            return decode_message(decoder, repaired)
         raise ProtocolError("invalid_params", f"malformed message: {str(error)[:80]}") from None

@@ -10,7 +10,8 @@ import msgspec
 from msgspec import Meta, Struct
 
 from palaver.doors.relay.access import Caller
-from palaver.doors.relay.socket import RelayContext, RelaySocket, decode_message, json_frame
+from palaver.doors.relay.socket import MESSAGE_REFUSED, RelayContext, RelaySocket, decode_message, json_frame
+from palaver.gateway.refusal import quote_untrusted
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.errors import ProtocolError
 
@@ -26,13 +27,11 @@ RETRY_SECONDS: Final = 5.0
 _PING: Final = b'{"type":"ping"}'
 _PONG: Final = json_frame({"type": "pong"})
 
-_Topic = Annotated[str, Meta(max_length=MAX_TOPIC_CHARACTERS)]
-
 
 class _Message(Struct, omit_defaults=True, gc=False):
     type: Literal["subscribe", "unsubscribe", "publish", "ping"]
-    topics: Annotated[tuple[_Topic, ...], Meta(max_length=MAX_TOPICS)] = ()
-    topic: _Topic = ""
+    topics: Annotated[tuple[str, ...], Meta(max_length=MAX_TOPICS)] = ()
+    topic: str = ""
     data: msgspec.Raw = msgspec.Raw(b"null")
 
 
@@ -79,8 +78,10 @@ class YWebrtcSocket(RelaySocket):
             (self._subscribe if parsed.type == "subscribe" else self._unsubscribe)(parsed.topics)
 
     def _publish(self, message: _Message) -> None:
-        if not message.topic:
-            raise ProtocolError("invalid_params", "a message of the type publish needs a topic")
+        if not 0 < len(message.topic) <= MAX_TOPIC_CHARACTERS:
+            if not message.topic:
+                raise ProtocolError("invalid_params", "a message of the type publish needs a topic")
+            return self._refuse_topic(message.topic)
         context, name, frame = self._context, self._prefix + message.topic, json_frame(message)
         self._charge_extra(context.relay.count_subscribers(name) // RECEIVERS_PER_CHARGE, len(frame))
         context.messages["y-webrtc"] += 1
@@ -92,7 +93,9 @@ class YWebrtcSocket(RelaySocket):
                 raise self.caller.refuse_rate(refusal)
 
     def _subscribe(self, topics: Sequence[str]) -> None:
-        added = set(topics) - self._topics
+        added = {topic for topic in topics if len(topic) <= MAX_TOPIC_CHARACTERS and topic not in self._topics}
+        if len(longest := max(topics, key=len, default="")) > MAX_TOPIC_CHARACTERS:
+            self._refuse_topic(longest)
         try:
             self._context.access.check_names(self.caller, len(added))
             if len(self._topics) + len(added) > MAX_TOPICS:
@@ -110,10 +113,14 @@ class YWebrtcSocket(RelaySocket):
             self.caller.budget.names -= 1
             self._context.relay.unsubscribe(self._prefix + topic, self)
 
+    def _refuse_topic(self, topic: str) -> None:
+        """Refuse a topic that is too long. The socket stays open, because all documents of a page share it."""
+        rule = f"a topic must have at most {MAX_TOPIC_CHARACTERS} characters: {quote_untrusted(topic)}"
+        self._send_error(ProtocolError("invalid_params", rule), MESSAGE_REFUSED)
+
     def _refuse_later(self, error: ProtocolError) -> None:
         """Tell the client now, and close its socket after a while, so that the library subscribes again."""
-        self._context.record_refusal(self.door, self.address, error)
-        self.send_frame(self.error_frame(str(error)))
+        self._send_error(error, MESSAGE_REFUSED)
         if not self._is_refused:
             self._is_refused = True
             self._table.loop.call_later(RETRY_SECONDS, self.close, CloseCode.RATE_LIMITED, str(error))

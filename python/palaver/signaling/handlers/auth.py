@@ -232,11 +232,11 @@ class AuthHandler:
         self.check_bans(claims, None)
         return claims
 
-    async def verify_at_door(self, token: str, address: str, *, is_server: bool) -> Claims:
+    async def verify_at_door(self, token: str, address: str, *, is_server: bool, lists_refusal: bool = True) -> Claims:
         """Return the claims of the token in a request of another protocol, before the node reads the rest of the request.
 
-        `is_server`: the token may lack an identity. Raise ProtocolError, and list the refusal for the operator. A valid token is
-        not counted here, because a join follows.
+        `is_server`: the token may lack an identity. Raise ProtocolError, and with `lists_refusal` list the refusal for the
+        operator. A valid token is not counted here, because a join follows.
         """
         verify = self.verify_server if is_server else self._verify_participant
         try:
@@ -246,9 +246,10 @@ class AuthHandler:
                 except KeyRefreshPending as pending:
                     await pending.fetched
         except ProtocolError as error:
-            claims = self.known_claims(token)
-            identity, room = ("", "") if claims is None else (claims.identity, claims.grants.room)
-            self.refused_joins.record(address, error.reason, str(error), identity, room)
+            if lists_refusal:
+                claims = self.known_claims(token)
+                identity, room = ("", "") if claims is None else (claims.identity, claims.grants.room)
+                self.refused_joins.record(address, error.reason, str(error), identity, room)
             raise
 
     # --- anonymous clients ---
