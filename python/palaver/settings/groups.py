@@ -502,8 +502,8 @@ class DoorSettings(Struct, frozen=True, forbid_unknown_fields=True):
     whip: Annotated[bool, "Let encoders publish at the gateway's /whip (RFC 9725), and players watch at /whep."] = False
     check_origins: Annotated[
         bool,
-        "Apply gateway.origins to LiveKit's protocol and server API, WHIP and WHEP, too. false: any page with a token passes, as "
-        "at LiveKit's server.",
+        "Apply gateway.origins to LiveKit's protocol and server API, WHIP, WHEP, PeerJS, y-webrtc and /ice-servers, too. false: "
+        "any page with a token passes there, as at LiveKit's server.",
     ] = False
 
 
