@@ -156,8 +156,11 @@ async def test_file_arrives_intact_in_both_directions(
         f"{route}: {size / 1e6 / (sent - began):.1f} MB/s to the page, {size / 1e6 / (time.monotonic() - turned):.1f} back"
     )
     assert hashlib.sha256(copy.data).digest() == hashlib.sha256(file).digest()
-    if is_relayed:
+
+    async def has_counted_both_directions() -> bool:
         counters = await asyncio.to_thread(metrics, node.http)
         relayed = [value for name, value in counters.items() if name.startswith("palaver_turn_relayed_bytes_total")]
-        assert len(relayed) == 2
-        assert min(relayed) >= 2 * size
+        return len(relayed) == 2 and min(relayed) >= 2 * size
+
+    if is_relayed:
+        await wait_until(has_counted_both_directions)
