@@ -28,7 +28,7 @@ const INLINED = {
   "palaver": ["happy-eyeballs", "heartbeat", "lease-keeper", "peer-requests", "reconnector", "room", "route", "unreliable-channel"],
   "palaver-call": ["repair-delay", "stats"],
   "palaver-media-node": ["subscriptions"],
-  "palaver-peer-to-peer": ["channel", "peer-connection", "peer-tracks", "remote-peer"],
+  "palaver-peer-to-peer": ["peer-connection", "peer-tracks", "remote-peer"],
 };
 
 const compile = (...options) => execFileSync("tsc", options, { stdio: "inherit", shell: process.platform === "win32" });

@@ -18,6 +18,12 @@ HTML = """<p id="you"></p><p id="heard"></p>
     (error) => (you.textContent = error.message),
   );
 </script>"""
+WRONG_JOINS = """(url) => {
+    const requests = [{ room: "lobby" }, { anonymous: true }, { room: "anonymous-a", anonymous: true, call: "sfu" }];
+    const joins = [...requests.map((request) => new client.constructor(url).join(request)), client.join({ room: "other" })];
+    return Promise.all(joins.map((join) => join.catch(({ message }) => message)));
+}"""
+CAUSES = "`anonymous: true`", "needs a `room`", "call: Invalid enum value", "create a new client"
 
 
 async def identity_on(page: Page) -> str:
@@ -48,6 +54,10 @@ async def test_two_tabs_are_two_participants_who_keep_their_identities(browser: 
                 assert await identity_on(tab) == identity
             await first.evaluate("client.say('hello')")
             await expect(second.locator("#heard")).to_have_text("hello")
+
+            refusals = await first.evaluate(WRONG_JOINS, node.url)
+            for refusal, cause in zip(refusals, CAUSES, strict=True):
+                assert cause in refusal
 
             await stranger.goto(f"http://127.0.0.1:{server.port}/#garden")
             await expect(stranger.locator("#you")).to_contain_text("anonymous.origins")

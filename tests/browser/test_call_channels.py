@@ -157,15 +157,37 @@ CASES: Cases = {
         ],
     ),
     "wrong arguments are refused with their cause": (
-        """const anna = await chatter(await join("anna"));
-        const wrong = [["chat"], [""], ["x".repeat(256)], ["other", { maxMessageBytes: -1 }]];
-        const channels = wrong.map((args) => anna.call.channel(...args));
-        const sends = [...channels.map((channel) => channel.send("")), anna.chat.send({}), anna.chat.send("", { to: "ben" })];
+        """const [anna, ben] = await pair();
+        const thrown = (action) => { try { action(); } catch (error) { return error; } };
+        const wrong = [["chat"], [], ["x".repeat(256)], ["a", { maxMessageBytes: -1 }], ["a", { ordered: false }], ["a", false]];
+        const reasons = wrong.map((args) => thrown(() => anna.call.channel(...args))?.reason);
+        const options = [ben.id, [ben.id], new Set([ben.id]), null, { peer: ben.id }, { to: ben.id }, { to: [{ id: ben.id }] }];
+        const sends = [anna.chat.send({}), ...options.map((option) => anna.chat.send("private", option))];
+        reasons.push(...await Promise.all(sends.map(failure)));
+        await anna.chat.flush();
         const { MediaNodeCall } = await import("/palaver-media.js");
         const other = new MediaNodeCall(anna.client);
-        const cause = await (async () => other.channel("chat"))().catch(({ message }) => message).finally(() => other.close());
-        return [...await Promise.all(sends.map(failure)), anna.problems.splice(0).length, cause.includes('call: "p2p"')];""",
-        ["conflict", *["invalid_params"] * 5, 4, True],
+        const cause = thrown(() => other.channel("chat")).message;
+        other.close();
+        return [...reasons, ben.inbox, cause.includes('call: "p2p"')];""",
+        ["conflict", *["invalid_params"] * 13, [], True],
+    ),
+    "a reliable message to nobody is refused, and waitForPeer waits for a receiver or the end": (
+        """const anna = await chatter(await join("anna"));
+        anna.chat.close(); // before the modules have loaded
+        anna.open("chat");
+        const early = [anna.chat, anna.call.channel("moves", { reliable: false })].map((channel) => failure(channel.send("")));
+        const [closed, left] = ["closed", "left"].map((name) => anna.call.channel(name));
+        const [waiting, ends] = [anna.chat.waitForPeer(), [closed, left].map((channel) => failure(channel.waitForPeer()))];
+        const ben = await chatter(await join("ben"));
+        const isBen = await waiting === ben.id;
+        await anna.chat.send("now");
+        await anna.chat.flush();
+        closed.close();
+        await ends[0];
+        await anna.client.leave();
+        return [...await Promise.all([...early, ...ends]), isBen, ben.inbox];""",
+        ["not_open", "no failure", "closed", "closed", True, ["now"]],
     ),
 }
 SLOW_CASES: Cases = {
@@ -261,10 +283,12 @@ async def test_channel_of_a_static_page_outlasts_its_node_and_opens_again_after_
 
     await meeting.enter_context(running_node(settings))
     for page in anna, ben:
-        await page.wait_for_function("log.at(-2) === 'rejoined' && client.peers.has(chat.peers[0])")
-    assert await ben.evaluate("log") == ["open", "without a node", "rejoined", "open"]
+        await page.wait_for_function("client.peers.size === 1 && !client.peers.has(chat.peers[0])")
+    await anna.evaluate("chat.send('old id', { to: chat.peers })")
+    await anna.evaluate("chat.send('new id', { to: [...client.peers.keys()] }).then(() => chat.flush())")
+    assert await ben.evaluate("log") == ["open", "without a node", "old id", "new id"]
 
     await ben.reload()
-    await anna.wait_for_function("log.length === 5")
+    await anna.wait_for_function("log.length === 3")
     await anna.evaluate("chat.send('again').then(() => chat.flush())")
     assert await ben.evaluate("log") == ["open", "again"]

@@ -17,6 +17,7 @@ from yarl import URL
 from harness.apps.web_app import serve_application
 from harness.browsers.browser import KEPT, Participant
 from harness.browsers.meeting_page import Meeting
+from harness.processes.node import running_node
 from harness.processes.process import dev_node
 from harness.programs.manual import GATEWAY, ROOT, code_blocks, run_example, wait_for_line
 from harness.programs.npm import CLIENT, installed, needs_npm, run
@@ -26,6 +27,12 @@ EXAMPLES = ROOT / "examples/peer-to-peer"
 LIBRARIES = ROOT / "tests/harness/peer_libraries"
 FILE = random.Random(1).randbytes(3_000_001)
 """Content that exceeds a channel's window, and ends in a partial slice."""
+HOLD_TRANSFER = """
+    const { promise, resolve: release } = Promise.withResolvers(), { arrayBuffer } = Blob.prototype;
+    let reads = 0;
+    Blob.prototype.arrayBuffer = async function () { return ++reads > 4 && await promise, arrayBuffer.call(this); };
+    Object.assign(globalThis, { client, files, release });"""
+"""Addition to the script of files.html that stalls the reading of a file after its first slices, until `release()`."""
 
 Node = dict[str, Any]
 
@@ -121,6 +128,30 @@ async def test_files_arrive_intact_at_a_page_and_at_python(meeting: Meeting, nod
         assert (await (await download.value).path()).read_bytes() == content
     assert await ben.page.locator("progress").first.evaluate("(bar) => bar.position") == 1
     assert anna.problems == ben.problems == []
+
+
+@pytest.mark.soak
+async def test_file_transfer_continues_through_a_restart_of_the_only_node(meeting: Meeting, tmp_path: Path) -> None:
+    async with running_node(anonymous={"origins": ("*",)}) as first:
+        node, settings = {"gateway": first.url}, first.settings
+        html = (EXAMPLES / "files.html").read_text("utf-8").replace("</script>", HOLD_TRANSFER + "</script>")
+        anna = await meeting.open(await serve(meeting, node, html) + "#garden")
+        program, code = (EXAMPLES / "receive_file.py").read_text("utf-8"), URL(anna.page.url).fragment
+        receiver = await meeting.enter_context(run_example(program, code, folder=tmp_path, places={GATEWAY: first.url}))
+        ben = await meeting.open(anna.page.url)
+        await anna.page.wait_for_function("globalThis.files?.peers.length === 2")
+        await choose_file(anna.page, tmp_path / "film.raw", FILE)
+        await ben.page.wait_for_function("document.querySelector('progress')?.value > 0")
+    await meeting.enter_context(running_node(settings))
+    await anna.page.wait_for_function("client.peers.size === 2 && files.peers.every((id) => !client.peers.has(id))")
+    await expect(ben.page.locator("output")).to_have_text("(joined)")
+    await anna.page.evaluate("release()")
+
+    await expect(anna.page.get_by_role("listitem")).to_have_text("film.raw sent")
+    assert await asyncio.wait_for(receiver.wait(), TIMEOUT_SECONDS) == 0
+    async with ben.page.expect_download() as download:
+        await ben.page.get_by_role("link", name="film.raw").click()
+    assert (await (await download.value).path()).read_bytes() == (tmp_path / "received-film.raw").read_bytes() == FILE
 
 
 @pytest.mark.soak

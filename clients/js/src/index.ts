@@ -4,7 +4,7 @@
 export * from "./palaver.js";
 export * from "./palaver-media.js";
 export type { CallEvents, Local, MissingTrack, ReceiveOptions, Source, TrackOf, Tracks } from "./palaver-call.js";
-export type { Channel, ChannelData, ChannelEvents, ChannelOptions, SendOptions } from "./palaver-channel.js";
+export type { Channel, ChannelData, ChannelEvents, ChannelOptions, ChannelPeer, SendOptions } from "./palaver-channel.js";
 export type * from "./protocol.js";
 export type { CallState, Camera, Kind, Participant } from "./palaver-call-state.js";
 export type { Limits, MissingReason, VideoPolicy } from "./palaver-subscriptions.js";

@@ -3,15 +3,10 @@
 import type { Call } from "./palaver-call.js";
 import { ChannelPair, Incoming, PROTOCOL, type PairLink, type PairOwner } from "./palaver-channel-pair.js";
 import type { Outgoing } from "./palaver-channel-stream.js";
-import type { Channel, ChannelData, ChannelOptions, SendOptions } from "./palaver-channel.js";
+import { checkOptions, MAX_CHANNELS, type Channel, type ChannelData, type SendOptions } from "./palaver-channel.js";
 import { PalaverError } from "./palaver-errors.js";
 import type { RemotePeer } from "./palaver-remote-peer.js";
 
-/** Maximum number of a call's channels, and of the data channels that are kept for one peer. */
-const MAX_CHANNELS = 256;
-/** Maximum length of a name, in bytes of UTF-8. */
-const MAX_NAME_BYTES = 255;
-const DEFAULT_MAX_MESSAGE_BYTES = 256 << 20;
 /** Size up to which `send` copies bytes, so that a program can reuse the buffer of a small message without waiting, in bytes. */
 const MAX_COPIED_BYTES = 64 << 10;
 /** Description of the end of a pair, by the reason of `peerLeft`. */
@@ -71,6 +66,10 @@ class Link implements PairLink {
     return this.remote.address.to;
   }
 
+  get identity(): string {
+    return this.remote.identity ?? "";
+  }
+
   close(channel: RTCDataChannel): void {
     if (channel.readyState === "closed") return;
     this.#closing.add(channel);
@@ -96,14 +95,14 @@ class Link implements PairLink {
     const { you, peers } = this.call.client;
     const { connection } = this.remote;
     const previous = this.obstacle;
-    const obstacle = (this.obstacle = obstacleOf(you, you?.identity ?? "") ?? obstacleOf(peers.get(this.peer), this.remote.identity ?? ""));
+    const obstacle = (this.obstacle = obstacleOf(you, you?.identity ?? "") ?? obstacleOf(peers.get(this.peer), this.identity));
     if (obstacle && !previous) for (const pair of [...this.pairs.values()]) pair.end(obstacle, obstacle.message);
     if (connection !== this.#connection) for (const channels of [this.incoming, this.#closing]) channels.clear();
     [this.#connection, this.pc] = [connection, obstacle ? undefined : connection?.pc];
     if (connection) this.#collect(connection.dataChannels);
     for (const pair of [...this.pairs.values()]) {
       pair.update();
-      if (this.remote.isSettled) pair.rename();
+      if (this.remote.isSettled) pair.confirmPeer();
     }
     return previous !== undefined && !obstacle;
   }
@@ -130,8 +129,12 @@ export class ChannelGroup implements PairOwner {
   /** Latest loss of reliable messages that neither `send` nor `flush` has thrown. */
   #loss: PalaverError | undefined;
   #isClosed = false;
+  /** Functions that let the pending calls of `waitForPeer` look again. */
+  readonly #waiting: (() => void)[] = [];
 
-  constructor(private readonly hub: ChannelHub, readonly channel: Channel, readonly options: PairOwner["options"]) {}
+  constructor(private readonly hub: ChannelHub, readonly channel: Channel) {
+    channel.on("open", () => this.#wake());
+  }
 
   get #pairs(): ChannelPair[] {
     return [...this.hub.links.values()].flatMap(({ pairs }) => pairs.get(this) ?? []);
@@ -141,18 +144,43 @@ export class ChannelGroup implements PairOwner {
     return this.#pairs.flatMap(({ peer }) => peer ?? []);
   }
 
+  async waitForPeer(): Promise<string> {
+    for (;;) {
+      this.#checkOpen();
+      const [peer] = this.peers;
+      if (peer !== undefined) return peer;
+      await new Promise<void>((resolve) => this.#waiting.push(resolve));
+    }
+  }
+
+  #wake(): void {
+    for (const resolve of this.#waiting.splice(0)) resolve();
+  }
+
+  #checkOpen(): void {
+    if (this.#isClosed || this.hub.call.client.state === "closed") throw new PalaverError(`the channel "${this.channel.name}" is closed`, "closed");
+  }
+
   /** Queue a message for all its receivers, or for none. Resolve when each of them has taken it, or reject then if one in `to` has closed. */
-  async send(data: ChannelData, { to }: SendOptions = {}): Promise<void> {
-    const { client } = this.hub.call;
-    if (this.#isClosed || client.state === "closed") throw new PalaverError(`the channel "${this.channel.name}" is closed`, "closed");
-    const obstacle = obstacleOf(client.you, "this participant");
-    if (obstacle) throw obstacle;
-    if (to !== undefined && !Array.isArray(to)) throw new PalaverError("`to` is an array of peer ids", "invalid_params");
-    const open = this.#pairs.filter(({ peer }) => peer !== undefined);
-    const receivers = to ? [...new Set(to)].map((id) => open.find(({ peer }) => peer === id) ?? this.#refuse(id)) : open;
+  async send(data: ChannelData, options: SendOptions = {}): Promise<void> {
+    checkOptions("send", options, ["to"]);
+    const { to } = options;
+    if (to !== undefined && !(Array.isArray(to) && [...to].every((id) => typeof id === "string")))
+      throw new PalaverError("`to` is an array of peer ids, which are strings", "invalid_params");
     const message = toMessage(data);
-    for (const outcome of await Promise.allSettled(receivers.map((pair) => pair.send(message))))
+    this.#checkOpen();
+    const obstacle = obstacleOf(this.hub.call.client.you, "this participant");
+    if (obstacle) throw obstacle;
+    for (const outcome of await Promise.allSettled(this.#choosePairs(to).map((pair) => pair.send(message))))
       if (outcome.status === "rejected" && (to || this.#isClosed || outcome.reason.reason === "unreadable")) this.#throwLoss(outcome.reason);
+  }
+
+  /** Return the open pairs with the peers in `to`, or all of them. Throw if a receiver is missing. */
+  #choosePairs(to: SendOptions["to"]): ChannelPair[] {
+    const open = this.#pairs.filter(({ peer }) => peer !== undefined);
+    if (to) return [...new Set(to.map((id) => open.find((pair) => pair.peer === id || pair.link.peer === id) ?? this.#refuse(id)))];
+    if (open.length > 0 || !this.channel.options.reliable) return open;
+    throw new PalaverError(`the channel "${this.channel.name}" is open to nobody: await waitForPeer(), or wait for the event "open"`, "not_open");
   }
 
   onLoss(error: PalaverError): void {
@@ -182,6 +210,7 @@ export class ChannelGroup implements PairOwner {
   close(): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
+    this.#wake();
     this.hub.groups.delete(this.channel.name);
     for (const { pairs } of [...this.hub.links.values()]) {
       const pair = pairs.get(this);
@@ -199,17 +228,11 @@ export class ChannelHub {
   /** `remotes` is the call's live table of peers. */
   constructor(readonly call: Call, private readonly remotes: ReadonlyMap<string, RemotePeer>) {}
 
-  /** Open a channel to all peers. Throw `invalid_params`, `conflict` or `limit`. */
-  add(channel: Channel, { reliable = true, maxMessageBytes = DEFAULT_MAX_MESSAGE_BYTES }: ChannelOptions = {}): ChannelGroup {
-    const { name } = channel;
-    if (typeof name !== "string" || !name || /\p{Surrogate}/u.test(name) || new TextEncoder().encode(name).length > MAX_NAME_BYTES)
-      throw new PalaverError(`the name of a channel is a text of 1 to ${MAX_NAME_BYTES} bytes`, "invalid_params");
-    if (typeof reliable !== "boolean" || typeof maxMessageBytes !== "number" || !(maxMessageBytes >= 0))
-      throw new PalaverError("`reliable` is true or false, and `maxMessageBytes` a number of bytes", "invalid_params");
-    if (this.groups.has(name)) throw new PalaverError(`the call already has the channel "${name}"`, "conflict");
-    if (this.groups.size >= MAX_CHANNELS) throw new PalaverError(`a call can have at most ${MAX_CHANNELS} channels`, "limit");
-    const group = new ChannelGroup(this, channel, { reliable, maxMessageBytes });
-    this.groups.set(name, group);
+  /** Open a channel to all peers. */
+  add(channel: Channel): ChannelGroup {
+    this.groups.get(channel.name)?.close(); // the program has closed that channel while this module was loading
+    const group = new ChannelGroup(this, channel);
+    this.groups.set(channel.name, group);
     if (this.call.closed) group.close();
     const obstacle = obstacleOf(this.call.client.you, "this participant");
     if (obstacle) this.call.problem(obstacle);

@@ -131,7 +131,10 @@ class Waiters {
 
 /** State of a pair between its events `open` and `close`. */
 interface Session {
-  peer: string;
+  /** Id under which the pair has opened, and by which the program knows the peer. */
+  readonly peer: string;
+  /** Latest id of the peer under which the streams are known to continue. */
+  confirmedPeer: string;
   /** Subprotocol of the peer's data channel, which names its stream. */
   protocol: string;
   sender: StreamSender;
@@ -144,6 +147,7 @@ interface Session {
 export interface PairLink {
   /** Current id of the peer. */
   readonly peer: string;
+  readonly identity: string;
   /** Current connection, or undefined if there is none or the grants forbid channels. */
   readonly pc: RTCPeerConnection | undefined;
   /** The peer's data channels on that connection, by label. */
@@ -159,7 +163,6 @@ export interface PairLink {
 /** Side of a channel that its pairs need. */
 export interface PairOwner {
   readonly channel: Channel;
-  readonly options: { reliable: boolean; maxMessageBytes: number };
   /** Note that a pair has closed with unacknowledged messages. */
   onLoss(error: PalaverError): void;
 }
@@ -187,7 +190,7 @@ export class ChannelPair {
   #replacementTimer: ReturnType<typeof setTimeout> | undefined;
   #acknowledgeTimer: ReturnType<typeof setTimeout> | undefined;
 
-  constructor(private readonly owner: PairOwner, private readonly link: PairLink) {}
+  constructor(private readonly owner: PairOwner, readonly link: PairLink) {}
 
   /** Id under which the program knows the peer; undefined unless the pair is open. */
   get peer(): string | undefined {
@@ -227,14 +230,9 @@ export class ChannelPair {
     if (incoming !== this.#partner && incoming?.channel.readyState === "open" && this.#own?.readyState === "open") this.#meet(incoming);
   }
 
-  /** Tell the program that the streams continue under the peer's new id, if the current connection has shown that they do. */
-  rename(): void {
-    const session = this.#session;
-    if (!session || session.peer === this.link.peer || this.#partner?.channel.readyState !== "open") return;
-    const { peer } = session;
-    session.peer = this.link.peer;
-    this.owner.channel.emit("close", { peer, reason: "rejoined", message: "the peer continues under a new id", unsentBytes: 0 });
-    if (session === this.#session) this.owner.channel.emit("open", { peer: session.peer });
+  /** Note that the streams continue under the peer's current id, if the current connection has shown that they do. */
+  confirmPeer(): void {
+    if (this.#session && this.#partner?.channel.readyState === "open") this.#session.confirmedPeer = this.link.peer;
   }
 
   /** Close both data channels, and emit `close` if the pair is open. With `refusal`, tell the peer why. */
@@ -279,37 +277,38 @@ export class ChannelPair {
   #openOwn(): void {
     const pc = this.#pc;
     if (!pc || pc.signalingState === "closed" || pc.sctp?.state === "closed") return;
-    const lossy = this.owner.options.reliable ? {} : { ordered: false, maxRetransmits: 0 };
+    const lossy = this.owner.channel.options.reliable ? {} : { ordered: false, maxRetransmits: 0 };
     const own = (this.#own = pc.createDataChannel(this.owner.channel.name, { protocol: this.#protocol, ...lossy }));
     own.binaryType = "arraybuffer";
     own.bufferedAmountLowThreshold = MAX_BUFFERED_BYTES / 2;
     own.onopen = () => this.update();
     own.onclose = () => this.#onClosed(own);
     own.onmessage = (event) => own === this.#own && this.#onReply(bytesOf(event));
-    if (!this.owner.options.reliable) own.onbufferedamountlow = () => this.#pump();
+    if (!this.owner.channel.options.reliable) own.onbufferedamountlow = () => this.#pump();
   }
 
   #meet(incoming: Incoming): void {
     const { channel } = incoming;
+    const { peer, identity } = this.link;
     const isNew = !this.#session;
     const session = (this.#session ??= {
-      peer: this.link.peer, protocol: channel.protocol, sends: new Waiters(), flushes: new Waiters(),
-      sender: new StreamSender(this.owner.options.reliable), receiver: new StreamReceiver(this.owner.options.maxMessageBytes),
+      peer, confirmedPeer: peer, protocol: channel.protocol, sends: new Waiters(), flushes: new Waiters(),
+      sender: new StreamSender(this.owner.channel.options.reliable), receiver: new StreamReceiver(this.owner.channel.options.maxMessageBytes),
     });
     if (!this.#partner) session.sender.rewind();
     clearTimeout(this.#replacementTimer);
     [this.#partner, this.#replacementTimer, this.#failedOpenings] = [incoming, undefined, 0];
     channel.addEventListener("close", () => this.#onClosed(channel));
-    if (isNew) this.owner.channel.emit("open", { peer: session.peer });
-    else this.rename();
+    this.confirmPeer();
+    if (isNew) this.owner.channel.emit("open", { peer, identity });
     if (incoming === this.#partner) incoming.listen((frame) => incoming === this.#partner && this.#onPiece(session, frame));
     this.#pump();
   }
 
-  #onNewStream({ peer }: Session, incoming: Incoming): void {
+  #onNewStream({ confirmedPeer }: Session, incoming: Incoming): void {
     const error = new PalaverError("the peer has opened the channel anew", "restarted");
     // A reloaded page has got nothing of the own stream, which can therefore begin again.
-    if (!this.#partner && peer !== this.link.peer) return this.#endSession(error);
+    if (!this.#partner && confirmedPeer !== this.link.peer) return this.#endSession(error);
     if (this.#own?.readyState === "open" || this.#own?.readyState === "connecting") this.link.close(incoming.channel);
     this.end(error);
   }
@@ -338,7 +337,8 @@ export class ChannelPair {
     this.lastError = Object.assign(new PalaverError(error.message, error.reason), { peer });
     for (const waiters of [sends, flushes]) waiters.fail(this.lastError);
     if (sender.isReliable && sender.counts.done < sender.counts.queued) this.owner.onLoss(this.lastError);
-    this.owner.channel.emit("close", { peer, reason: error.reason, message: error.message, unsentBytes: sender.unsentBytes });
+    const { reason, message } = error;
+    this.owner.channel.emit("close", { peer, identity: this.link.identity, reason, message, unsentBytes: sender.unsentBytes });
   }
 
   // ---- frames
@@ -375,7 +375,7 @@ export class ChannelPair {
       return this.end(new PalaverError(error.message, error.reason ?? "too_large"), error.message);
     }
     if (!this.#acknowledgeTimer || receiver.isAcknowledgementUrgent) this.#acknowledge(receiver);
-    if (data !== undefined) this.owner.channel.emit("message", { peer, data });
+    if (data !== undefined) this.owner.channel.emit("message", { peer, identity: this.link.identity, data });
   }
 
   /** Send a due acknowledgement, and hold back the next ones for a moment. A full window never waits for the timer of a hidden tab. */

@@ -2,6 +2,13 @@
 
 import type { ChannelGroup } from "./palaver-channel-hub.js";
 import { Emitter } from "./palaver-emitter.js";
+import { PalaverError } from "./palaver-errors.js";
+
+/** Maximum number of a call's channels, and of the data channels that are kept for one peer. */
+export const MAX_CHANNELS = 256;
+/** Maximum length of a name, in bytes of UTF-8. */
+const MAX_NAME_BYTES = 255;
+const DEFAULT_MAX_MESSAGE_BYTES = 256 << 20;
 
 export interface ChannelOptions {
   /** Whether each message arrives, and in order. The default is true. With false, messages may be lost or overtake each other. */
@@ -13,25 +20,54 @@ export interface ChannelOptions {
 export type ChannelData = string | ArrayBufferLike | ArrayBufferView | Blob;
 
 export interface SendOptions {
-  /** Ids of the receivers. The default is all of `peers`. */
+  /** Ids of the receivers, from `peers` or from `client.peers`. The default is all of `peers`. */
   to?: readonly string[] | undefined;
+}
+
+/** Peer of a channel's event. */
+export interface ChannelPeer {
+  /** Id that the peer had at `open`. Stays until `close`, even if the peer gets a new session, as after a restart of the node. */
+  peer: string;
+  identity: string;
 }
 
 export interface ChannelEvents {
   /** The peer has asked for the same name, and messages can flow both ways. */
-  open: { peer: string };
-  message: { peer: string; data: string | Uint8Array<ArrayBuffer> };
+  open: ChannelPeer;
+  message: ChannelPeer & { data: string | Uint8Array<ArrayBuffer> };
   /** `reason` is meant for programs, and `message` for people. The peer has not acknowledged `unsentBytes`, and may lack them. */
-  close: { peer: string; reason: string; message: string; unsentBytes: number };
+  close: ChannelPeer & { reason: string; message: string; unsentBytes: number };
+}
+
+/** Throw `invalid_params` unless `options` is a plain object that has only the `known` names. */
+export function checkOptions(method: string, options: unknown, known: string[]): void {
+  const isPlain = Object.prototype.toString.call(options) === "[object Object]";
+  const unknown = isPlain ? Object.keys(options as object).find((name) => !known.includes(name)) : undefined;
+  if (isPlain && unknown === undefined) return;
+  const cause = isPlain ? `has no option "${unknown}"` : "takes its options as an object";
+  throw new PalaverError(`${method} ${cause}: use { ${known.join(", ")} }`, "invalid_params");
 }
 
 /** Named channel to every present and later peer that asks for the same name. Created by `call.channel`. */
 export class Channel extends Emitter<ChannelEvents> {
+  readonly options: Readonly<{ reliable: boolean; maxMessageBytes: number }>;
   #group: ChannelGroup | undefined;
   readonly #loaded: Promise<ChannelGroup>;
+  readonly #siblings: Map<string, Channel>;
 
-  constructor(readonly name: string, load: (channel: Channel) => Promise<ChannelGroup>) {
+  /** `siblings` is the call's table of open channels, in which this one stays until `close`. Throw `invalid_params`, `conflict` or `limit`. */
+  constructor(readonly name: string, siblings: Map<string, Channel>, load: (channel: Channel) => Promise<ChannelGroup>, options: ChannelOptions = {}) {
     super();
+    if (typeof name !== "string" || !name || /\p{Surrogate}/u.test(name) || new TextEncoder().encode(name).length > MAX_NAME_BYTES)
+      throw new PalaverError(`the name of a channel is a text of 1 to ${MAX_NAME_BYTES} bytes`, "invalid_params");
+    checkOptions("channel", options, ["reliable", "maxMessageBytes"]);
+    const { reliable = true, maxMessageBytes = DEFAULT_MAX_MESSAGE_BYTES } = options;
+    if (typeof reliable !== "boolean" || typeof maxMessageBytes !== "number" || !(maxMessageBytes >= 0))
+      throw new PalaverError("`reliable` is true or false, and `maxMessageBytes` a number of bytes", "invalid_params");
+    if (siblings.has(name)) throw new PalaverError(`the call already has the channel "${name}"`, "conflict");
+    if (siblings.size >= MAX_CHANNELS) throw new PalaverError(`a call can have at most ${MAX_CHANNELS} channels`, "limit");
+    this.options = { reliable, maxMessageBytes };
+    this.#siblings = siblings.set(name, this);
     this.#loaded = load(this);
     this.#loaded.then((group) => (this.#group = group), () => {}); // the call reports the failure
   }
@@ -41,9 +77,14 @@ export class Channel extends Emitter<ChannelEvents> {
     return this.#group?.peers ?? [];
   }
 
+  /** Resolve with the first of `peers`, as soon as there is one. Reject if the channel closes first. */
+  async waitForPeer(): Promise<string> {
+    return (await this.#loaded).waitForPeer();
+  }
+
   /**
-   * Send a message, and resolve when there is room for more. Reject if a peer in `to` is not open, or closes first. Bytes beyond 64 KiB are not
-   * copied, and must not change until then.
+   * Send a message, and resolve when there is room for more. Reject if a peer in `to` is not open, or closes first, and without `to` if a
+   * reliable channel is open to nobody. Bytes beyond 64 KiB are not copied, and must not change until then.
    */
   async send(data: ChannelData, options?: SendOptions): Promise<void> {
     return (this.#group ?? (await this.#loaded)).send(data, options);
@@ -56,6 +97,7 @@ export class Channel extends Emitter<ChannelEvents> {
 
   /** Close the channel to all peers at once. Await `flush` first, or the last messages may be lost. */
   close(): void {
+    if (this.#siblings.get(this.name) === this) this.#siblings.delete(this.name);
     if (this.#group) this.#group.close();
     else this.#loaded.then((group) => group.close(), () => {});
   }

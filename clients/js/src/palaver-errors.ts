@@ -48,7 +48,9 @@ export class RequestRefused extends PalaverError {
   readonly retry: Retry;
 
   constructor(readonly method: string, error: WireError) {
-    super(error.message, error.data?.reason ?? "internal");
+    const { reason = "internal", path } = error.data ?? {};
+    const field = reason === "invalid_params" && typeof path === "string" && path.slice("$.".length);
+    super(field ? `${field}: ${error.message}` : error.message, reason);
     this.code = error.code;
     this.data = error.data ?? {};
     this.retry = this.data.retry ?? "never";

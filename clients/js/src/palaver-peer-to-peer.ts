@@ -2,6 +2,7 @@
 
 import { Call, P2P, retryMs, type Tracks, type ReceiveOptions } from "./palaver-call.js";
 import { Channel, type ChannelOptions } from "./palaver-channel.js";
+import { PalaverError } from "./palaver-errors.js";
 import { RemotePeer, type Mesh } from "./palaver-remote-peer.js";
 import { localLevels, SpeakerLevels } from "./palaver-speaker-levels.js";
 import type { Palaver } from "./palaver.js";
@@ -16,6 +17,7 @@ const earlierCalls = new WeakMap<Palaver, Map<string, { transport: string; gener
 export class PeerToPeerCall extends Call {
   override readonly kind = P2P;
   readonly #peers = new Map<string, RemotePeer>();
+  readonly #channels = new Map<string, Channel>();
   readonly #mesh: Mesh = {
     isCutOff: () => this.isCutOff,
     checkBlocked: () => this.checkBlocked(),
@@ -88,14 +90,15 @@ export class PeerToPeerCall extends Call {
   }
 
   override channel(name: string, options?: ChannelOptions): Channel {
+    if (this.closed) throw new PalaverError("the call is closed", "closed");
     const mesh = this.#mesh;
-    return new Channel(name, (channel) => {
+    return new Channel(name, this.#channels, (channel) => {
       const loaded = import("./palaver-channel-hub.js")
-        .then(({ ChannelHub }) => (mesh.channels ??= new ChannelHub(this, this.#peers)).add(channel, options));
+        .then(({ ChannelHub }) => (mesh.channels ??= new ChannelHub(this, this.#peers)).add(channel));
       mesh.loading = loaded.catch((error) => this.problem(error));
       this.start();
       return loaded;
-    });
+    }, options);
   }
 
   /** Return whether the call answers offers with this transport id. A program that listens to offers itself gets the other ids. */
@@ -136,6 +139,7 @@ export class PeerToPeerCall extends Call {
   /** Close all connections. Peers who cannot hear of the session's end from a node notice it only by this. */
   #hangUp(): void {
     for (const peer of [...this.#peers.keys()]) this.#remove(peer);
+    this.#mesh.channels?.close();
     this.#stopKeepingPeers?.();
   }
 

@@ -218,6 +218,7 @@ export class Palaver extends Emitter<ClientEvents> {
    * is set. A `token` that is a function is called first, and again when its token is refused or about to expire.
    */
   async join({ token, anonymous, wait = false, ...rest }: JoinRequest): Promise<void> {
+    if (anonymous && !token && !rest.room) throw new PalaverError("an anonymous join needs a `room`", "invalid_params");
     await this.#start("join", token || (anonymous ? ANONYMOUS : ""), () => this.#joinFirstTime(rest, wait));
   }
 
@@ -368,7 +369,7 @@ export class Palaver extends Emitter<ClientEvents> {
   /** Run the first connection for `join` or `authenticate`, and close the client if that fails. Reject at once if `leave` is called. */
   async #start<Result>(verb: string, token: Token, connect: () => Promise<Result>): Promise<Result> {
     const isFirst = this.state === "idle" || (this.state === "open" && verb === "join");
-    if (!isFirst) throw new PalaverError(`${verb} may be called once`, "wrong_state");
+    if (!isFirst) throw new PalaverError(`${verb} may be called once, even if it fails: create a new client`, "wrong_state");
     if (!this.#WebSocket && !globalThis.WebSocket)
       throw new PalaverError("no WebSocket here: take Node 22, or give a class, new Palaver(url, { WebSocket })", "unsupported");
     this.#credentials.set(token);

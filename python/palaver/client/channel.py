@@ -40,6 +40,12 @@ class Link(Protocol):
     peer: str
 
     @property
+    def current_peer(self) -> str: ...
+
+    @property
+    def identity(self) -> str: ...
+
+    @property
     def has_unsent(self) -> bool: ...
 
     def send(self, payload: bytes, *, is_text: bool) -> Outcome: ...
@@ -51,14 +57,16 @@ class Link(Protocol):
 
 class ChannelMessage(Struct, frozen=True):
     peer: str
+    """Id that the sender had when the channel opened to it. Stays even if the sender gets a new session."""
+    identity: str
     data: str | bytes
 
 
 class Channel:
     """Channel to every peer that has asked for the same name, created by `Client.channel`.
 
-    `async for` returns each received `ChannelMessage` once, and ends after the channel has closed. A program that stops reading
-    stops its reliable senders.
+    `async for` returns each received `ChannelMessage` once, and ends after this side has closed the channel or left. A program
+    that stops reading stops its reliable senders.
     """
 
     def __init__(self, media: MediaContext, name: str, *, reliable: bool, max_message_bytes: int) -> None:
@@ -97,11 +105,12 @@ class Channel:
         """Send a message of any size to these peers, or to all of `peers`. Return when there is room for more.
 
         Messages leave in the order of the calls. After a cancellation, each peer gets the whole message or none of it. Raise
-        ChannelError if a grant is missing, or if a peer in `to` is not open or is lost meanwhile.
+        ChannelError if a grant is missing, if a peer in `to` is not open or is lost meanwhile, or without `to` if a reliable
+        channel is open to nobody.
         """
         if not isinstance(data, str | bytes | bytearray | memoryview):
             raise TypeError(f"send: a channel carries str or bytes, not {type(data).__name__}")
-        links = self._choose_links(to)
+        links = self._choose_links(to if to is None or isinstance(to, str) else [*to])
         payload = data.encode() if isinstance(data, str) else bytes(data)
         errors = await _wait_for_all([link.send(payload, is_text=isinstance(data, str)) for link in links])
         if errors and (to is not None or self.is_closing):
@@ -149,20 +158,23 @@ class Channel:
 
     def _choose_links(self, to: Sequence[str] | None) -> list[Link]:
         self._check_open()
-        if isinstance(to, str):
-            raise TypeError("send: `to` takes a list of peer ids")
+        if to is not None and (isinstance(to, str) or not all(isinstance(peer, str) for peer in to)):
+            raise TypeError("send: `to` takes a list of peer ids, which are strings")
         room = self._media.client.room
         if obstacle := room.channel_obstacle():
             raise ChannelError("forbidden", obstacle)
         if to is None:
+            if self.reliable and not self._links:
+                advice = "await wait_for_peer(), or wait for the event channelOpen"
+                raise ChannelError("not_open", f"the channel {self.name} is open to nobody: {advice}")
             return [*self._links]
-        links = {link.peer: link for link in self._links}
+        links = {peer: link for link in self._links for peer in (link.peer, link.current_peer)}
         for peer in to:
-            if obstacle := room.channel_obstacle(peer):
+            if obstacle := room.channel_obstacle(links[peer].current_peer if peer in links else peer):
                 raise ChannelError("forbidden", obstacle)
             if peer not in links:
                 raise ChannelError("not_open", f"the channel {self.name} is not open to {peer}")
-        return [links[peer] for peer in dict.fromkeys(to)]
+        return [*dict.fromkeys(links[peer] for peer in to)]
 
     def _raise_loss(self, error: ChannelError) -> None:
         if error is self._loss:
@@ -192,7 +204,7 @@ class Channel:
     def add_link(self, link: Link) -> None:
         self._links[link] = None
         self._changed.set()
-        self._emit("channelOpen", peer=link.peer)
+        self._emit("channelOpen", link)
 
     def remove_link(self, link: Link, loss: ChannelError | None) -> None:
         del self._links[link]
@@ -201,8 +213,8 @@ class Channel:
             # A closing program may never look at an event or call `flush` again.
             _log.log(logging.WARNING if self.is_closing else logging.INFO, "%s", loss)
 
-    def emit_close(self, peer: str, cause: ChannelError, unsent_bytes: int) -> None:
-        self._emit("channelClose", peer=peer, reason=cause.reason, message=str(cause), unsentBytes=unsent_bytes)
+    def emit_close(self, link: Link, cause: ChannelError, unsent_bytes: int) -> None:
+        self._emit("channelClose", link, reason=cause.reason, message=str(cause), unsentBytes=unsent_bytes)
 
     def end(self) -> None:
         """Close the channel without waiting for acknowledgements."""
@@ -212,8 +224,10 @@ class Channel:
             self._changed.set()
             self.on_close()
 
-    def _emit(self, name: str, **params: object) -> None:
-        self._media.client.emit(Event(name, {"channel": self.name, **params}))
+    def _emit(self, name: str, link: Link, **params: object) -> None:
+        self._media.client.emit(
+            Event(name, {"channel": self.name, "peer": link.peer, "identity": link.identity, **params})
+        )
 
 
 async def _wait_for_all(outcomes: Sequence[Outcome]) -> list[ChannelError]:

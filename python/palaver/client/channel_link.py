@@ -66,7 +66,9 @@ class ChannelLink:
     def __init__(self, room: Room, call: PeerCall, name: str) -> None:
         self.channel: Channel | None = None
         self.peer = call.peer
-        """Id under which the program knows the peer."""
+        """Id under which the link has opened, and by which the program knows the peer."""
+        self._confirmed_peer = call.peer
+        """Latest id of the peer under which the streams are known to continue."""
         self._room, self._call, self._name = room, call, name
         self._pc = call.pc
         self._own: RTCDataChannel | None = None
@@ -86,6 +88,14 @@ class ChannelLink:
         self._early_bytes = 0
         self._reopen_seconds = 0.0
         self._timers: dict[str, asyncio.TimerHandle] = {}
+
+    @property
+    def current_peer(self) -> str:
+        return self._call.peer
+
+    @property
+    def identity(self) -> str:
+        return self._call.identity
 
     @property
     def is_unused(self) -> bool:
@@ -117,7 +127,7 @@ class ChannelLink:
         is_spoiled = False
         if self._have_met or (self._sender and remote.protocol != self._remote_protocol):
             cause = ChannelError("restarted", "the peer has opened the channel anew")
-            if self._have_met or self.peer == self._call.peer:
+            if self._have_met or self._confirmed_peer == self._call.peer:
                 is_spoiled = self._own is not None and self._own.readyState in ("connecting", "open")
                 self.close(cause)
             else:
@@ -152,13 +162,10 @@ class ChannelLink:
         for timer in self._timers.values():
             timer.cancel()
 
-    def rename(self) -> None:
-        """Tell the program that the streams continue under the id of the peer's new session, which must have negotiated."""
-        if self._have_met and (channel := self.channel) and (sender := self._sender) and self.peer != self._call.peer:
-            earlier, self.peer = self.peer, self._call.peer
-            channel.emit_close(earlier, ChannelError("rejoined", "the peer continues under a new id"), 0)
-            if sender is self._sender:
-                channel.add_link(self)
+    def confirm_peer(self) -> None:
+        """Note that the streams continue under the peer's current id. The session with that id must have negotiated."""
+        if self._have_met:
+            self._confirmed_peer = self._call.peer
 
     def _follow_connection(self) -> None:
         if self._pc is not self._call.pc:
@@ -184,6 +191,7 @@ class ChannelLink:
             return
         self._have_met, self._reopen_seconds, self._remote_protocol = True, 0.0, remote.protocol
         self._stop_timer("replacement")
+        self.confirm_peer()
         early, self._early = self._early, []
         if self._sender is None:
             self._sender = StreamSender(is_reliable=channel.reliable)
@@ -191,7 +199,6 @@ class ChannelLink:
             channel.add_link(self)
         else:
             self._sender.rewind()
-            self.rename()
         for frame in early:
             self._on_frame(remote, frame)
         self._transmit()
@@ -210,7 +217,7 @@ class ChannelLink:
         self._sends.clear()
         self._flushes.clear()
         self.channel.remove_link(self, loss)
-        self.channel.emit_close(self.peer, cause, sender.unsent_bytes)
+        self.channel.emit_close(self, cause, sender.unsent_bytes)
 
     def _drop_remote(self, refusal: str = "") -> None:
         if refusal:
@@ -344,7 +351,7 @@ class ChannelLink:
             return self.close(refusal, tells_peer=True)
         # No window holds unreliable messages back.
         if data is not None and (frame[0] < ACKNOWLEDGEMENT or not self.channel.is_behind):
-            self.channel.deliver(ChannelMessage(self.peer, data))
+            self.channel.deliver(ChannelMessage(self.peer, self.identity, data))
         self.acknowledge()
 
     def _keep_early(self, frame: bytes) -> None:

@@ -126,7 +126,7 @@ class Channels:
     def _on_data_change(self, call: PeerCall) -> None:
         for link in [*self._links.get(call, {}).values()]:
             link.update()
-            link.rename()
+            link.confirm_peer()
 
     def _on_grants(self, event: Event) -> None:
         for call in [call for call in self._links if event.get("peer", call.peer) == call.peer]:

@@ -133,7 +133,7 @@ class Client:
         client without a token joins anonymously, which the node's `anonymous.origins` must allow.
         """
         if self.state not in ("new", "open"):
-            raise ClientError(f"this client is {self.state}; a client can only join once")
+            raise ClientError(f"this client is {self.state}; a client can only join once: create a new client")
         if anonymous:
             self._session.allow_anonymous()
         self._session.join_params = {

@@ -50,8 +50,8 @@ LOCAL = {
     "tracksMissing": "the subscribed tracks that do not fit within the node's limits have changed; {tracks}",
     "mediaBlocked": "signaling works, but no media connection has worked for 12 s; see `media.is_blocked`; {}",
     "problem": "a negotiation of a peer-to-peer call has failed; {peer, message}",
-    "channelOpen": "a peer has asked for the same channel, and messages can flow both ways; {channel, peer}",
-    "channelClose": "a channel no longer reaches a peer; {channel, peer, reason, message, unsentBytes}",
+    "channelOpen": "a peer has asked for the same channel, and messages can flow both ways; {channel, peer, identity}",
+    "channelClose": "a channel no longer reaches a peer; {channel, peer, identity, reason, message, unsentBytes}",
     "eventsDropped": "the reader was too slow; {count}",
 }
 """Events that the client generates itself, with descriptions."""

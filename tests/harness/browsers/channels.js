@@ -5,15 +5,14 @@
 
   /** Give a participant of `startCall` the channel `chat`, whose messages go to `inbox` and whose other events go to `events`. */
   globalThis.addChannel = (person, name = "chat", options = {}) => {
-    const identities = new Map();
     Object.assign(person, { inbox: [], events: [], unsentBytes: 0 });
     person.sections = () => person.call.connections[0].localDescription.sdp.match(/(?<=^m=)\w+/gm);
     person.open = (...parameters) => {
       person.chat = person.call.channel(...parameters);
       person.chat.on("message", ({ data }) => person.inbox.push(data));
-      person.chat.on("open", ({ peer }) => person.events.push(`open ${identities.set(peer, person.client.peers.get(peer).identity).get(peer)}`));
-      person.chat.on("close", ({ peer, reason, unsentBytes }) => {
-        person.events.push(`close ${identities.get(peer)} ${reason}`);
+      person.chat.on("open", ({ identity }) => person.events.push(`open ${identity}`));
+      person.chat.on("close", ({ identity, reason, unsentBytes }) => {
+        person.events.push(`close ${identity} ${reason}`);
         person.unsentBytes += unsentBytes;
       });
     };

@@ -12,6 +12,7 @@ import pytest
 from harness.clients.raw_client import connected_client
 from harness.processes.cluster import process_cluster
 from harness.processes.command import clean_environ, palaver_in_process
+from harness.processes.node import running_node
 from harness.processes.process import NodeProcess, serving_process
 from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import RequestRefused, connect
@@ -41,6 +42,14 @@ async def test_node_without_keys_serves_anonymous_clients_until_a_reload_forbids
         async with connect(node.where["gateway"]) as late:
             with pytest.raises(RequestRefused, match=r"anonymous\.rooms: game-\*"):
                 await late.join(ROOM, anonymous=True)
+
+
+async def test_join_without_a_token_is_told_of_the_anonymous_join_only_for_a_room_that_suggests_one() -> None:
+    async with running_node(media={"embedded": False}) as node:
+        for room in ROOM, "lobby":
+            async with connected_client(node.url) as client:
+                message = (await client.ask("join", room=room))["error"]["message"]
+            assert ("`anonymous: true`" in message) == (room == ROOM)
 
 
 async def test_origin_rules_follow_a_socket_to_the_worker_of_its_room(tmp_path: Path) -> None:

@@ -17,7 +17,7 @@ from harness.processes.node import RunningNode, running_node
 from harness.rtc.media import LOOPBACK, Sink, no_tasks_left
 from harness.suite.suites import for_soak
 from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
-from palaver.client import Channel, ChannelError, Client, TestTone, connect
+from palaver.client import Channel, ChannelError, ChannelMessage, Client, TestTone, connect
 from palaver.client.channel_stream import MIN_WINDOW_BYTES, WINDOW_BYTES
 from palaver.client.peer_call import PeerCall
 
@@ -105,7 +105,7 @@ async def test_text_and_bytes_arrive_in_a_call_without_media_sections(reliable: 
         for message in messages:
             await at_ada.send(message)
             received = await anext(at_ben)
-            assert (received.peer, received.data) == (ada.id, message)
+            assert (received.peer, received.identity, received.data) == (ada.id, "ada", message)
         await at_ada.flush()
         assert (ada.sections, ben.sections, ada.problems + ben.problems) == (["application"], ["application"], [])
 
@@ -127,6 +127,7 @@ async def test_later_peers_open_and_leaves_and_kicks_close() -> None:
         await wait_until(lambda: not chat.peers)
         assert ada.events[:2] == ["open", "open"]
         assert [(event["peer"], event["unsentBytes"]) for event in ada.closes] == [(ben.id, 0), (cleo.id, 0)]
+        assert [event["identity"] for event in ada.closes] == ["ben", "cleo"]
         with pytest.raises(ChannelError, match="not open to"):
             await chat.send("anybody?", to=[ben.id])
 
@@ -378,19 +379,20 @@ async def test_connection_stays_although_a_full_queue_delays_the_consent_checks(
         assert ada.events == ["open"]
 
 
-async def test_stream_continues_under_the_new_ids_after_a_restart_of_the_node() -> None:
+async def test_peers_keep_their_ids_in_a_channel_through_a_restart_of_the_node() -> None:
     async with asyncio.timeout(2 * TIMEOUT_SECONDS), AsyncExitStack() as nodes, AsyncExitStack() as stack:
         async with running_node() as node:
             ada, ben = await Meeting(node, stack).pair()
             at_ada, at_ben = await open_channels(ada, ben)
-            settings = node.settings
+            settings, ada_id, ben_id = node.settings, ada.id, ben.id
         await exchange(at_ada, at_ben)
         await nodes.enter_async_context(running_node(settings))
-        await wait_until(
-            lambda: ada.events == ben.events == ["open", "rejoined", "open"], lambda: f"{ada.events} {ben.events}"
-        )
-        assert (at_ada.peers, at_ben.peers) == ([ben.id], [ada.id])
+        await wait_until(lambda: ada_id != ada.id == ben.call.peer and ben_id != ben.id == ada.call.peer)
+        for to in ([ben_id], [ben.id], [ben_id, ben.id]):
+            await at_ada.send("hello", to=to)
+            assert await anext(at_ben) == ChannelMessage(ada_id, "ada", "hello")
         await exchange(at_ada, at_ben)
+        assert (at_ada.peers, at_ben.peers, ada.events, ben.events) == ([ben_id], [ada_id], ["open"], ["open"])
 
 
 async def test_restarted_program_of_the_same_identity_gets_a_new_stream() -> None:
@@ -438,6 +440,12 @@ async def test_misuse_is_refused_with_its_cause() -> None:
             ada.client.channel("é" * 128)
         with pytest.raises(TypeError, match="not int"):
             await chat.send(5)
+        with pytest.raises(TypeError, match="peer ids, which are strings"):
+            await chat.send("hello", to=[ada.client.room.you])
+        with pytest.raises(ChannelError, match="open to nobody: await wait_for_peer") as refusal:
+            await chat.send("hello")
+        assert refusal.value.reason == "not_open"
+        await ada.client.channel("moves", reliable=False).send("hello")
         waiting = asyncio.create_task(chat.wait_for_peer())
         await ada.client.leave()
         for work in (waiting, chat.send("late")):

@@ -129,7 +129,7 @@ class Side {
   update = () => this.hub.update(this.remote);
 
   async open(options) {
-    const chat = (this.chat = new Channel("chat", async (channel) => this.hub.add(channel, options)));
+    const chat = (this.chat = new Channel("chat", new Map(), async (channel) => this.hub.add(channel), options));
     chat.on("open", () => (this.events.push("open"), this.send(0)));
     chat.on("close", ({ reason, unsentBytes }) => (this.events.push(reason), (this.reportedBytes += unsentBytes)));
     chat.on("message", ({ data }) => {
@@ -248,6 +248,13 @@ const replace = (_, network) => network.replace(network.random(2) === 1);
 test("replaced connections lose and repeat nothing, and cause no event", (context) =>
   explore(context, [replace], ({ events }, lost) => assert.deepEqual([events, lost], [["open"], []])));
 
+test("a peer's new session is not taken for a reload when that peer later opens the channel anew", (context) =>
+  explore(context, [replace, (side) => (side.chat.close(), side.open()), async (side, network) => {
+    await network.drain();
+    side.client.peers.set((side.remote.address.to += "+"), { grants: {} });
+    side.update();
+  }]));
+
 test("sides that close and open a channel at any time end up open, and are told of each loss", (context) =>
   explore(context, [replace, (side) => (side.chat.close(), side.open())], ({ events }) => assert.ok(events.length < 80, "no ping-pong")));
 
@@ -282,6 +289,19 @@ test("a loss does not fail a message to everybody, but the next flush", async (c
   await anna.chat.flush();
 });
 
+test("a peer with a new session keeps its id in the channel, and gets one copy under either id", async (context) => {
+  const network = await openNetwork(context);
+  const [anna, ben] = network.sides;
+  const senders = [];
+  anna.chat.on("message", ({ peer, identity }) => senders.push([peer, identity]));
+  anna.remote.address.to = "ben again";
+  anna.update();
+  for (const to of [["ben"], ["ben again"], ["ben", "ben again"]]) await anna.chat.send(new Uint8Array(4), { to });
+  ben.send(0);
+  await network.drain();
+  assert.deepEqual([anna.events, anna.chat.peers, senders, ben.received.length], [["open"], ["ben"], [["ben", "ben"]], 4]);
+});
+
 test("a peer that ignores the loss of its grant is refused, and none of its data reach the program", async (context) => {
   const network = await openNetwork(context);
   const [anna, ben] = network.sides;
@@ -312,7 +332,7 @@ test("data channels for other names are kept up to their limits, with what arriv
   assert.deepEqual(many.flatMap(({ refusal }) => refusal ?? []), Array(2).fill("\x06a peer can have at most 256 channels"));
   assert.deepEqual([foreign.readyState, foreign.other.onmessage], ["open", undefined]);
   let count = 0;
-  new Channel("early", async (channel) => network.sides[0].hub.add(channel)).on("message", () => count++);
+  new Channel("early", new Map(), async (channel) => network.sides[0].hub.add(channel)).on("message", () => count++);
   await settle();
   assert.equal(count, 64);
 });

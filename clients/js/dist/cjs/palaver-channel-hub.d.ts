@@ -1,7 +1,7 @@
 /** The data channels of a peer-to-peer call: one pair for each name and peer, as far as the grants allow. Loaded by the first `channel`. */
 import type { Call } from "./palaver-call.js";
 import { ChannelPair, Incoming, type PairLink, type PairOwner } from "./palaver-channel-pair.js";
-import type { Channel, ChannelData, ChannelOptions, SendOptions } from "./palaver-channel.js";
+import { type Channel, type ChannelData, type SendOptions } from "./palaver-channel.js";
 import { PalaverError } from "./palaver-errors.js";
 import type { RemotePeer } from "./palaver-remote-peer.js";
 /** Everything that the channels have with one peer. */
@@ -18,6 +18,7 @@ declare class Link implements PairLink {
     mayOfferAgain: boolean;
     constructor(call: Call, remote: RemotePeer);
     get peer(): string;
+    get identity(): string;
     close(channel: RTCDataChannel): void;
     isClosing(label: string): boolean;
     retire(label: string, protocol: string): void;
@@ -29,11 +30,11 @@ export declare class ChannelGroup implements PairOwner {
     #private;
     private readonly hub;
     readonly channel: Channel;
-    readonly options: PairOwner["options"];
-    constructor(hub: ChannelHub, channel: Channel, options: PairOwner["options"]);
+    constructor(hub: ChannelHub, channel: Channel);
     get peers(): string[];
+    waitForPeer(): Promise<string>;
     /** Queue a message for all its receivers, or for none. Resolve when each of them has taken it, or reject then if one in `to` has closed. */
-    send(data: ChannelData, { to }?: SendOptions): Promise<void>;
+    send(data: ChannelData, options?: SendOptions): Promise<void>;
     onLoss(error: PalaverError): void;
     flush(): Promise<void>;
     close(): void;
@@ -47,8 +48,8 @@ export declare class ChannelHub {
     readonly links: Map<RemotePeer, Link>;
     /** `remotes` is the call's live table of peers. */
     constructor(call: Call, remotes: ReadonlyMap<string, RemotePeer>);
-    /** Open a channel to all peers. Throw `invalid_params`, `conflict` or `limit`. */
-    add(channel: Channel, { reliable, maxMessageBytes }?: ChannelOptions): ChannelGroup;
+    /** Open a channel to all peers. */
+    add(channel: Channel): ChannelGroup;
     /** Return whether there are channels that the grants allow with a peer. */
     isWanted(remote: RemotePeer): boolean;
     /** Create the data channels on a peer's connection. Return whether the connection lacks their section, which needs an offer. */

@@ -2,10 +2,8 @@
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.ChannelHub = exports.ChannelGroup = void 0;
 const palaver_channel_pair_js_1 = require("./palaver-channel-pair.js");
+const palaver_channel_js_1 = require("./palaver-channel.js");
 const palaver_errors_js_1 = require("./palaver-errors.js");
-const MAX_CHANNELS = 256;
-const MAX_NAME_BYTES = 255;
-const DEFAULT_MAX_MESSAGE_BYTES = 256 << 20;
 const MAX_COPIED_BYTES = 64 << 10;
 const DEPARTURES = {
     kicked: "the peer was removed from the room",
@@ -54,6 +52,9 @@ class Link {
     get peer() {
         return this.remote.address.to;
     }
+    get identity() {
+        return this.remote.identity ?? "";
+    }
     close(channel) {
         if (channel.readyState === "closed")
             return;
@@ -69,7 +70,7 @@ class Link {
         return [...this.#closing].some((channel) => channel.label === label && channel.readyState !== "closed");
     }
     retire(label, protocol) {
-        this.#retired = [`${label} ${protocol}`, ...this.#retired].slice(0, MAX_CHANNELS);
+        this.#retired = [`${label} ${protocol}`, ...this.#retired].slice(0, palaver_channel_js_1.MAX_CHANNELS);
         const incoming = this.incoming.get(label);
         if (incoming?.channel.protocol === protocol)
             incoming.close();
@@ -78,7 +79,7 @@ class Link {
         const { you, peers } = this.call.client;
         const { connection } = this.remote;
         const previous = this.obstacle;
-        const obstacle = (this.obstacle = obstacleOf(you, you?.identity ?? "") ?? obstacleOf(peers.get(this.peer), this.remote.identity ?? ""));
+        const obstacle = (this.obstacle = obstacleOf(you, you?.identity ?? "") ?? obstacleOf(peers.get(this.peer), this.identity));
         if (obstacle && !previous)
             for (const pair of [...this.pairs.values()])
                 pair.end(obstacle, obstacle.message);
@@ -91,7 +92,7 @@ class Link {
         for (const pair of [...this.pairs.values()]) {
             pair.update();
             if (this.remote.isSettled)
-                pair.rename();
+                pair.confirmPeer();
         }
         return previous !== undefined && !obstacle;
     }
@@ -106,8 +107,8 @@ class Link {
             const [incoming, older] = [new palaver_channel_pair_js_1.Incoming(channel, () => this.obstacle), this.incoming.get(channel.label)];
             if (this.#retired.includes(`${channel.label} ${channel.protocol}`))
                 incoming.close();
-            else if (!older && this.incoming.size >= MAX_CHANNELS)
-                incoming.close(`a peer can have at most ${MAX_CHANNELS} channels`);
+            else if (!older && this.incoming.size >= palaver_channel_js_1.MAX_CHANNELS)
+                incoming.close(`a peer can have at most ${palaver_channel_js_1.MAX_CHANNELS} channels`);
             else {
                 this.incoming.set(channel.label, incoming);
                 older?.close();
@@ -118,13 +119,13 @@ class Link {
 class ChannelGroup {
     hub;
     channel;
-    options;
     #loss;
     #isClosed = false;
-    constructor(hub, channel, options) {
+    #waiting = [];
+    constructor(hub, channel) {
         this.hub = hub;
         this.channel = channel;
-        this.options = options;
+        channel.on("open", () => this.#wake());
     }
     get #pairs() {
         return [...this.hub.links.values()].flatMap(({ pairs }) => pairs.get(this) ?? []);
@@ -132,21 +133,44 @@ class ChannelGroup {
     get peers() {
         return this.#pairs.flatMap(({ peer }) => peer ?? []);
     }
-    async send(data, { to } = {}) {
-        const { client } = this.hub.call;
-        if (this.#isClosed || client.state === "closed")
+    async waitForPeer() {
+        for (;;) {
+            this.#checkOpen();
+            const [peer] = this.peers;
+            if (peer !== undefined)
+                return peer;
+            await new Promise((resolve) => this.#waiting.push(resolve));
+        }
+    }
+    #wake() {
+        for (const resolve of this.#waiting.splice(0))
+            resolve();
+    }
+    #checkOpen() {
+        if (this.#isClosed || this.hub.call.client.state === "closed")
             throw new palaver_errors_js_1.PalaverError(`the channel "${this.channel.name}" is closed`, "closed");
-        const obstacle = obstacleOf(client.you, "this participant");
+    }
+    async send(data, options = {}) {
+        (0, palaver_channel_js_1.checkOptions)("send", options, ["to"]);
+        const { to } = options;
+        if (to !== undefined && !(Array.isArray(to) && [...to].every((id) => typeof id === "string")))
+            throw new palaver_errors_js_1.PalaverError("`to` is an array of peer ids, which are strings", "invalid_params");
+        const message = toMessage(data);
+        this.#checkOpen();
+        const obstacle = obstacleOf(this.hub.call.client.you, "this participant");
         if (obstacle)
             throw obstacle;
-        if (to !== undefined && !Array.isArray(to))
-            throw new palaver_errors_js_1.PalaverError("`to` is an array of peer ids", "invalid_params");
-        const open = this.#pairs.filter(({ peer }) => peer !== undefined);
-        const receivers = to ? [...new Set(to)].map((id) => open.find(({ peer }) => peer === id) ?? this.#refuse(id)) : open;
-        const message = toMessage(data);
-        for (const outcome of await Promise.allSettled(receivers.map((pair) => pair.send(message))))
+        for (const outcome of await Promise.allSettled(this.#choosePairs(to).map((pair) => pair.send(message))))
             if (outcome.status === "rejected" && (to || this.#isClosed || outcome.reason.reason === "unreadable"))
                 this.#throwLoss(outcome.reason);
+    }
+    #choosePairs(to) {
+        const open = this.#pairs.filter(({ peer }) => peer !== undefined);
+        if (to)
+            return [...new Set(to.map((id) => open.find((pair) => pair.peer === id || pair.link.peer === id) ?? this.#refuse(id)))];
+        if (open.length > 0 || !this.channel.options.reliable)
+            return open;
+        throw new palaver_errors_js_1.PalaverError(`the channel "${this.channel.name}" is open to nobody: await waitForPeer(), or wait for the event "open"`, "not_open");
     }
     onLoss(error) {
         this.#loss = error;
@@ -173,6 +197,7 @@ class ChannelGroup {
         if (this.#isClosed)
             return;
         this.#isClosed = true;
+        this.#wake();
         this.hub.groups.delete(this.channel.name);
         for (const { pairs } of [...this.hub.links.values()]) {
             const pair = pairs.get(this);
@@ -191,18 +216,10 @@ class ChannelHub {
         this.call = call;
         this.remotes = remotes;
     }
-    add(channel, { reliable = true, maxMessageBytes = DEFAULT_MAX_MESSAGE_BYTES } = {}) {
-        const { name } = channel;
-        if (typeof name !== "string" || !name || /\p{Surrogate}/u.test(name) || new TextEncoder().encode(name).length > MAX_NAME_BYTES)
-            throw new palaver_errors_js_1.PalaverError(`the name of a channel is a text of 1 to ${MAX_NAME_BYTES} bytes`, "invalid_params");
-        if (typeof reliable !== "boolean" || typeof maxMessageBytes !== "number" || !(maxMessageBytes >= 0))
-            throw new palaver_errors_js_1.PalaverError("`reliable` is true or false, and `maxMessageBytes` a number of bytes", "invalid_params");
-        if (this.groups.has(name))
-            throw new palaver_errors_js_1.PalaverError(`the call already has the channel "${name}"`, "conflict");
-        if (this.groups.size >= MAX_CHANNELS)
-            throw new palaver_errors_js_1.PalaverError(`a call can have at most ${MAX_CHANNELS} channels`, "limit");
-        const group = new ChannelGroup(this, channel, { reliable, maxMessageBytes });
-        this.groups.set(name, group);
+    add(channel) {
+        this.groups.get(channel.name)?.close();
+        const group = new ChannelGroup(this, channel);
+        this.groups.set(channel.name, group);
         if (this.call.closed)
             group.close();
         const obstacle = obstacleOf(this.call.client.you, "this participant");

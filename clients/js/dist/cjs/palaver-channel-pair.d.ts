@@ -19,6 +19,7 @@ export declare class Incoming {
 export interface PairLink {
     /** Current id of the peer. */
     readonly peer: string;
+    readonly identity: string;
     /** Current connection, or undefined if there is none or the grants forbid channels. */
     readonly pc: RTCPeerConnection | undefined;
     /** The peer's data channels on that connection, by label. */
@@ -33,10 +34,6 @@ export interface PairLink {
 /** Side of a channel that its pairs need. */
 export interface PairOwner {
     readonly channel: Channel;
-    readonly options: {
-        reliable: boolean;
-        maxMessageBytes: number;
-    };
     /** Note that a pair has closed with unacknowledged messages. */
     onLoss(error: PalaverError): void;
 }
@@ -50,7 +47,7 @@ export interface PairOwner {
 export declare class ChannelPair {
     #private;
     private readonly owner;
-    private readonly link;
+    readonly link: PairLink;
     /** Cause of the last `close` event. */
     lastError: PalaverError | undefined;
     constructor(owner: PairOwner, link: PairLink);
@@ -62,8 +59,8 @@ export declare class ChannelPair {
     flush(): Promise<void>;
     /** Follow the link's connection, open the own data channel, and let it meet the peer's. */
     update(): void;
-    /** Tell the program that the streams continue under the peer's new id, if the current connection has shown that they do. */
-    rename(): void;
+    /** Note that the streams continue under the peer's current id, if the current connection has shown that they do. */
+    confirmPeer(): void;
     /** Close both data channels, and emit `close` if the pair is open. With `refusal`, tell the peer why. */
     end(error: PalaverError, refusal?: string): void;
     /** End the pair for good. `isHangUp` means that the connection closes next, although the peer stays in the room. */

@@ -167,15 +167,9 @@ class ChannelPair {
         if (incoming !== this.#partner && incoming?.channel.readyState === "open" && this.#own?.readyState === "open")
             this.#meet(incoming);
     }
-    rename() {
-        const session = this.#session;
-        if (!session || session.peer === this.link.peer || this.#partner?.channel.readyState !== "open")
-            return;
-        const { peer } = session;
-        session.peer = this.link.peer;
-        this.owner.channel.emit("close", { peer, reason: "rejoined", message: "the peer continues under a new id", unsentBytes: 0 });
-        if (session === this.#session)
-            this.owner.channel.emit("open", { peer: session.peer });
+    confirmPeer() {
+        if (this.#session && this.#partner?.channel.readyState === "open")
+            this.#session.confirmedPeer = this.link.peer;
     }
     end(error, refusal) {
         const [own, partner] = [this.#own, this.#partner];
@@ -216,39 +210,39 @@ class ChannelPair {
         const pc = this.#pc;
         if (!pc || pc.signalingState === "closed" || pc.sctp?.state === "closed")
             return;
-        const lossy = this.owner.options.reliable ? {} : { ordered: false, maxRetransmits: 0 };
+        const lossy = this.owner.channel.options.reliable ? {} : { ordered: false, maxRetransmits: 0 };
         const own = (this.#own = pc.createDataChannel(this.owner.channel.name, { protocol: this.#protocol, ...lossy }));
         own.binaryType = "arraybuffer";
         own.bufferedAmountLowThreshold = MAX_BUFFERED_BYTES / 2;
         own.onopen = () => this.update();
         own.onclose = () => this.#onClosed(own);
         own.onmessage = (event) => own === this.#own && this.#onReply(bytesOf(event));
-        if (!this.owner.options.reliable)
+        if (!this.owner.channel.options.reliable)
             own.onbufferedamountlow = () => this.#pump();
     }
     #meet(incoming) {
         const { channel } = incoming;
+        const { peer, identity } = this.link;
         const isNew = !this.#session;
         const session = (this.#session ??= {
-            peer: this.link.peer, protocol: channel.protocol, sends: new Waiters(), flushes: new Waiters(),
-            sender: new palaver_channel_stream_js_1.StreamSender(this.owner.options.reliable), receiver: new palaver_channel_stream_js_1.StreamReceiver(this.owner.options.maxMessageBytes),
+            peer, confirmedPeer: peer, protocol: channel.protocol, sends: new Waiters(), flushes: new Waiters(),
+            sender: new palaver_channel_stream_js_1.StreamSender(this.owner.channel.options.reliable), receiver: new palaver_channel_stream_js_1.StreamReceiver(this.owner.channel.options.maxMessageBytes),
         });
         if (!this.#partner)
             session.sender.rewind();
         clearTimeout(this.#replacementTimer);
         [this.#partner, this.#replacementTimer, this.#failedOpenings] = [incoming, undefined, 0];
         channel.addEventListener("close", () => this.#onClosed(channel));
+        this.confirmPeer();
         if (isNew)
-            this.owner.channel.emit("open", { peer: session.peer });
-        else
-            this.rename();
+            this.owner.channel.emit("open", { peer, identity });
         if (incoming === this.#partner)
             incoming.listen((frame) => incoming === this.#partner && this.#onPiece(session, frame));
         this.#pump();
     }
-    #onNewStream({ peer }, incoming) {
+    #onNewStream({ confirmedPeer }, incoming) {
         const error = new palaver_errors_js_1.PalaverError("the peer has opened the channel anew", "restarted");
-        if (!this.#partner && peer !== this.link.peer)
+        if (!this.#partner && confirmedPeer !== this.link.peer)
             return this.#endSession(error);
         if (this.#own?.readyState === "open" || this.#own?.readyState === "connecting")
             this.link.close(incoming.channel);
@@ -281,7 +275,8 @@ class ChannelPair {
             waiters.fail(this.lastError);
         if (sender.isReliable && sender.counts.done < sender.counts.queued)
             this.owner.onLoss(this.lastError);
-        this.owner.channel.emit("close", { peer, reason: error.reason, message: error.message, unsentBytes: sender.unsentBytes });
+        const { reason, message } = error;
+        this.owner.channel.emit("close", { peer, identity: this.link.identity, reason, message, unsentBytes: sender.unsentBytes });
     }
     #pump() {
         if (!this.#session)
@@ -318,7 +313,7 @@ class ChannelPair {
         if (!this.#acknowledgeTimer || receiver.isAcknowledgementUrgent)
             this.#acknowledge(receiver);
         if (data !== undefined)
-            this.owner.channel.emit("message", { peer, data });
+            this.owner.channel.emit("message", { peer, identity: this.link.identity, data });
     }
     #acknowledge(receiver) {
         if (!receiver.owesAcknowledgement)

@@ -24,7 +24,9 @@ class RequestRefused extends PalaverError {
     data;
     retry;
     constructor(method, error) {
-        super(error.message, error.data?.reason ?? "internal");
+        const { reason = "internal", path } = error.data ?? {};
+        const field = reason === "invalid_params" && typeof path === "string" && path.slice("$.".length);
+        super(field ? `${field}: ${error.message}` : error.message, reason);
         this.method = method;
         this.code = error.code;
         this.data = error.data ?? {};

@@ -36,6 +36,7 @@ Object.defineProperty(exports, "__esModule", { value: true });
 exports.PeerToPeerCall = void 0;
 const palaver_call_js_1 = require("./palaver-call.js");
 const palaver_channel_js_1 = require("./palaver-channel.js");
+const palaver_errors_js_1 = require("./palaver-errors.js");
 const palaver_remote_peer_js_1 = require("./palaver-remote-peer.js");
 const palaver_speaker_levels_js_1 = require("./palaver-speaker-levels.js");
 const NEWCOMER_MS = 2000;
@@ -43,6 +44,7 @@ const earlierCalls = new WeakMap();
 class PeerToPeerCall extends palaver_call_js_1.Call {
     kind = palaver_call_js_1.P2P;
     #peers = new Map();
+    #channels = new Map();
     #mesh = {
         isCutOff: () => this.isCutOff,
         checkBlocked: () => this.checkBlocked(),
@@ -110,13 +112,15 @@ class PeerToPeerCall extends palaver_call_js_1.Call {
             this.#connectAll(true);
     }
     channel(name, options) {
+        if (this.closed)
+            throw new palaver_errors_js_1.PalaverError("the call is closed", "closed");
         const mesh = this.#mesh;
-        return new palaver_channel_js_1.Channel(name, (channel) => {
-            const loaded = Promise.resolve().then(() => __importStar(require("./palaver-channel-hub.js"))).then(({ ChannelHub }) => (mesh.channels ??= new ChannelHub(this, this.#peers)).add(channel, options));
+        return new palaver_channel_js_1.Channel(name, this.#channels, (channel) => {
+            const loaded = Promise.resolve().then(() => __importStar(require("./palaver-channel-hub.js"))).then(({ ChannelHub }) => (mesh.channels ??= new ChannelHub(this, this.#peers)).add(channel));
             mesh.loading = loaded.catch((error) => this.problem(error));
             this.start();
             return loaded;
-        });
+        }, options);
     }
     #owns(peer, transport) {
         return transport === palaver_call_js_1.P2P || transport === this.#peers.get(peer)?.address.transport || this.client.listenerCount("transportOffer") === 1;
@@ -152,6 +156,7 @@ class PeerToPeerCall extends palaver_call_js_1.Call {
     #hangUp() {
         for (const peer of [...this.#peers.keys()])
             this.#remove(peer);
+        this.#mesh.channels?.close();
         this.#stopKeepingPeers?.();
     }
     #followIdentity(peer, reason = "timeout") {

@@ -111,6 +111,8 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         return this.#room.leases.prune();
     }
     async join({ token, anonymous, wait = false, ...rest }) {
+        if (anonymous && !token && !rest.room)
+            throw new palaver_errors_js_1.PalaverError("an anonymous join needs a `room`", "invalid_params");
         await this.#start("join", token || (anonymous ? palaver_credentials_js_1.ANONYMOUS : ""), () => this.#joinFirstTime(rest, wait));
     }
     authenticate(token = "", room) {
@@ -217,7 +219,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
     async #start(verb, token, connect) {
         const isFirst = this.state === "idle" || (this.state === "open" && verb === "join");
         if (!isFirst)
-            throw new palaver_errors_js_1.PalaverError(`${verb} may be called once`, "wrong_state");
+            throw new palaver_errors_js_1.PalaverError(`${verb} may be called once, even if it fails: create a new client`, "wrong_state");
         if (!this.#WebSocket && !globalThis.WebSocket)
             throw new palaver_errors_js_1.PalaverError("no WebSocket here: take Node 22, or give a class, new Palaver(url, { WebSocket })", "unsupported");
         this.#credentials.set(token);

@@ -1,11 +1,7 @@
 /** The data channels of a peer-to-peer call: one pair for each name and peer, as far as the grants allow. Loaded by the first `channel`. */
 import { ChannelPair, Incoming, PROTOCOL } from "./palaver-channel-pair.js";
+import { checkOptions, MAX_CHANNELS } from "./palaver-channel.js";
 import { PalaverError } from "./palaver-errors.js";
-/** Maximum number of a call's channels, and of the data channels that are kept for one peer. */
-const MAX_CHANNELS = 256;
-/** Maximum length of a name, in bytes of UTF-8. */
-const MAX_NAME_BYTES = 255;
-const DEFAULT_MAX_MESSAGE_BYTES = 256 << 20;
 /** Size up to which `send` copies bytes, so that a program can reuse the buffer of a small message without waiting, in bytes. */
 const MAX_COPIED_BYTES = 64 << 10;
 /** Description of the end of a pair, by the reason of `peerLeft`. */
@@ -65,6 +61,9 @@ class Link {
     get peer() {
         return this.remote.address.to;
     }
+    get identity() {
+        return this.remote.identity ?? "";
+    }
     close(channel) {
         if (channel.readyState === "closed")
             return;
@@ -90,7 +89,7 @@ class Link {
         const { you, peers } = this.call.client;
         const { connection } = this.remote;
         const previous = this.obstacle;
-        const obstacle = (this.obstacle = obstacleOf(you, you?.identity ?? "") ?? obstacleOf(peers.get(this.peer), this.remote.identity ?? ""));
+        const obstacle = (this.obstacle = obstacleOf(you, you?.identity ?? "") ?? obstacleOf(peers.get(this.peer), this.identity));
         if (obstacle && !previous)
             for (const pair of [...this.pairs.values()])
                 pair.end(obstacle, obstacle.message);
@@ -103,7 +102,7 @@ class Link {
         for (const pair of [...this.pairs.values()]) {
             pair.update();
             if (this.remote.isSettled)
-                pair.rename();
+                pair.confirmPeer();
         }
         return previous !== undefined && !obstacle;
     }
@@ -132,14 +131,15 @@ class Link {
 export class ChannelGroup {
     hub;
     channel;
-    options;
     /** Latest loss of reliable messages that neither `send` nor `flush` has thrown. */
     #loss;
     #isClosed = false;
-    constructor(hub, channel, options) {
+    /** Functions that let the pending calls of `waitForPeer` look again. */
+    #waiting = [];
+    constructor(hub, channel) {
         this.hub = hub;
         this.channel = channel;
-        this.options = options;
+        channel.on("open", () => this.#wake());
     }
     get #pairs() {
         return [...this.hub.links.values()].flatMap(({ pairs }) => pairs.get(this) ?? []);
@@ -147,22 +147,46 @@ export class ChannelGroup {
     get peers() {
         return this.#pairs.flatMap(({ peer }) => peer ?? []);
     }
-    /** Queue a message for all its receivers, or for none. Resolve when each of them has taken it, or reject then if one in `to` has closed. */
-    async send(data, { to } = {}) {
-        const { client } = this.hub.call;
-        if (this.#isClosed || client.state === "closed")
+    async waitForPeer() {
+        for (;;) {
+            this.#checkOpen();
+            const [peer] = this.peers;
+            if (peer !== undefined)
+                return peer;
+            await new Promise((resolve) => this.#waiting.push(resolve));
+        }
+    }
+    #wake() {
+        for (const resolve of this.#waiting.splice(0))
+            resolve();
+    }
+    #checkOpen() {
+        if (this.#isClosed || this.hub.call.client.state === "closed")
             throw new PalaverError(`the channel "${this.channel.name}" is closed`, "closed");
-        const obstacle = obstacleOf(client.you, "this participant");
+    }
+    /** Queue a message for all its receivers, or for none. Resolve when each of them has taken it, or reject then if one in `to` has closed. */
+    async send(data, options = {}) {
+        checkOptions("send", options, ["to"]);
+        const { to } = options;
+        if (to !== undefined && !(Array.isArray(to) && [...to].every((id) => typeof id === "string")))
+            throw new PalaverError("`to` is an array of peer ids, which are strings", "invalid_params");
+        const message = toMessage(data);
+        this.#checkOpen();
+        const obstacle = obstacleOf(this.hub.call.client.you, "this participant");
         if (obstacle)
             throw obstacle;
-        if (to !== undefined && !Array.isArray(to))
-            throw new PalaverError("`to` is an array of peer ids", "invalid_params");
-        const open = this.#pairs.filter(({ peer }) => peer !== undefined);
-        const receivers = to ? [...new Set(to)].map((id) => open.find(({ peer }) => peer === id) ?? this.#refuse(id)) : open;
-        const message = toMessage(data);
-        for (const outcome of await Promise.allSettled(receivers.map((pair) => pair.send(message))))
+        for (const outcome of await Promise.allSettled(this.#choosePairs(to).map((pair) => pair.send(message))))
             if (outcome.status === "rejected" && (to || this.#isClosed || outcome.reason.reason === "unreadable"))
                 this.#throwLoss(outcome.reason);
+    }
+    /** Return the open pairs with the peers in `to`, or all of them. Throw if a receiver is missing. */
+    #choosePairs(to) {
+        const open = this.#pairs.filter(({ peer }) => peer !== undefined);
+        if (to)
+            return [...new Set(to.map((id) => open.find((pair) => pair.peer === id || pair.link.peer === id) ?? this.#refuse(id)))];
+        if (open.length > 0 || !this.channel.options.reliable)
+            return open;
+        throw new PalaverError(`the channel "${this.channel.name}" is open to nobody: await waitForPeer(), or wait for the event "open"`, "not_open");
     }
     onLoss(error) {
         this.#loss = error;
@@ -190,6 +214,7 @@ export class ChannelGroup {
         if (this.#isClosed)
             return;
         this.#isClosed = true;
+        this.#wake();
         this.hub.groups.delete(this.channel.name);
         for (const { pairs } of [...this.hub.links.values()]) {
             const pair = pairs.get(this);
@@ -209,19 +234,11 @@ export class ChannelHub {
         this.call = call;
         this.remotes = remotes;
     }
-    /** Open a channel to all peers. Throw `invalid_params`, `conflict` or `limit`. */
-    add(channel, { reliable = true, maxMessageBytes = DEFAULT_MAX_MESSAGE_BYTES } = {}) {
-        const { name } = channel;
-        if (typeof name !== "string" || !name || /\p{Surrogate}/u.test(name) || new TextEncoder().encode(name).length > MAX_NAME_BYTES)
-            throw new PalaverError(`the name of a channel is a text of 1 to ${MAX_NAME_BYTES} bytes`, "invalid_params");
-        if (typeof reliable !== "boolean" || typeof maxMessageBytes !== "number" || !(maxMessageBytes >= 0))
-            throw new PalaverError("`reliable` is true or false, and `maxMessageBytes` a number of bytes", "invalid_params");
-        if (this.groups.has(name))
-            throw new PalaverError(`the call already has the channel "${name}"`, "conflict");
-        if (this.groups.size >= MAX_CHANNELS)
-            throw new PalaverError(`a call can have at most ${MAX_CHANNELS} channels`, "limit");
-        const group = new ChannelGroup(this, channel, { reliable, maxMessageBytes });
-        this.groups.set(name, group);
+    /** Open a channel to all peers. */
+    add(channel) {
+        this.groups.get(channel.name)?.close(); // the program has closed that channel while this module was loading
+        const group = new ChannelGroup(this, channel);
+        this.groups.set(channel.name, group);
         if (this.call.closed)
             group.close();
         const obstacle = obstacleOf(this.call.client.you, "this participant");

@@ -1,6 +1,7 @@
 /** A full-mesh call with one RTCPeerConnection per participant. */
 import { Call, P2P, retryMs } from "./palaver-call.js";
 import { Channel } from "./palaver-channel.js";
+import { PalaverError } from "./palaver-errors.js";
 import { RemotePeer } from "./palaver-remote-peer.js";
 import { localLevels, SpeakerLevels } from "./palaver-speaker-levels.js";
 /** Time that a newcomer has for its offer, in ms. A newcomer that only answers is called then. */
@@ -11,6 +12,7 @@ const earlierCalls = new WeakMap();
 export class PeerToPeerCall extends Call {
     kind = P2P;
     #peers = new Map();
+    #channels = new Map();
     #mesh = {
         isCutOff: () => this.isCutOff,
         checkBlocked: () => this.checkBlocked(),
@@ -84,14 +86,16 @@ export class PeerToPeerCall extends Call {
             this.#connectAll(true);
     }
     channel(name, options) {
+        if (this.closed)
+            throw new PalaverError("the call is closed", "closed");
         const mesh = this.#mesh;
-        return new Channel(name, (channel) => {
+        return new Channel(name, this.#channels, (channel) => {
             const loaded = import("./palaver-channel-hub.js")
-                .then(({ ChannelHub }) => (mesh.channels ??= new ChannelHub(this, this.#peers)).add(channel, options));
+                .then(({ ChannelHub }) => (mesh.channels ??= new ChannelHub(this, this.#peers)).add(channel));
             mesh.loading = loaded.catch((error) => this.problem(error));
             this.start();
             return loaded;
-        });
+        }, options);
     }
     /** Return whether the call answers offers with this transport id. A program that listens to offers itself gets the other ids. */
     #owns(peer, transport) {
@@ -132,6 +136,7 @@ export class PeerToPeerCall extends Call {
     #hangUp() {
         for (const peer of [...this.#peers.keys()])
             this.#remove(peer);
+        this.#mesh.channels?.close();
         this.#stopKeepingPeers?.();
     }
     /** Continue a working connection with the current session of a peer's identity, and close any other connection. */

@@ -150,6 +150,8 @@ export class Palaver extends Emitter {
      * is set. A `token` that is a function is called first, and again when its token is refused or about to expire.
      */
     async join({ token, anonymous, wait = false, ...rest }) {
+        if (anonymous && !token && !rest.room)
+            throw new PalaverError("an anonymous join needs a `room`", "invalid_params");
         await this.#start("join", token || (anonymous ? ANONYMOUS : ""), () => this.#joinFirstTime(rest, wait));
     }
     /**
@@ -291,7 +293,7 @@ export class Palaver extends Emitter {
     async #start(verb, token, connect) {
         const isFirst = this.state === "idle" || (this.state === "open" && verb === "join");
         if (!isFirst)
-            throw new PalaverError(`${verb} may be called once`, "wrong_state");
+            throw new PalaverError(`${verb} may be called once, even if it fails: create a new client`, "wrong_state");
         if (!this.#WebSocket && !globalThis.WebSocket)
             throw new PalaverError("no WebSocket here: take Node 22, or give a class, new Palaver(url, { WebSocket })", "unsupported");
         this.#credentials.set(token);

@@ -155,11 +155,11 @@ class AuthHandler:
         message.has_awaited_keys = True
         return Wait(lambda resume: self.spawn(resume_later(resume)), pending)
 
-    def claims_of(self, message: Message, token: str | None) -> Claims | Wait:
+    def claims_of(self, message: Message, token: str | None, room: str = "") -> Claims | Wait:
         """Return the claims of a verified token, those of the session if the request has none, or a wait for the token's key.
 
         Raise ProtocolError. After three bad tokens on a new session, the connection is closed (protocol § 4). Nothing
-        else is changed.
+        else is changed. `room` is that of a join.
         """
         session = message.caller.session
         if token is None and (held := session.token_claims) is not None:
@@ -169,7 +169,7 @@ class AuthHandler:
         # The token's key may still have been unknown at the handshake.
         token = token or message.caller.connection.bearer
         if token is None:
-            raise ProtocolError("unauthenticated", "send a token, or log in at the site that serves this WebSocket")
+            raise self._missing_token(message.caller, room)
         try:
             claims = self._verify(token, message.caller)
         except KeyRefreshPending as pending:
@@ -253,6 +253,13 @@ class AuthHandler:
             raise
 
     # --- anonymous clients ---
+
+    def _missing_token(self, caller: ClientConnectionState, room: str) -> ProtocolError:
+        """Return the refusal of a request without a token, which names the anonymous join if the caller may have meant one."""
+        advice = "send a token, or log in at the site that serves this WebSocket"
+        if anonymous_handshake(caller.connection) is not None or self.anonymous.allows_room(room):
+            advice += "; to join without a token, pass `anonymous: true` (in Python, `anonymous=True`)"
+        return ProtocolError("unauthenticated", advice)
 
     def _limit_anonymous(self, caller: ClientConnectionState) -> AnonymousLimits:
         caller.anonymous = AnonymousLimits(self.anonymous.budget(caller.connection.address))

@@ -100,7 +100,7 @@ PAGE: Final = 200
 class JoinAuthenticator(Protocol):
     """Methods of AuthHandler that SessionHandler needs. An interface, because handlers must not import each other."""
 
-    def claims_of(self, message: Message, token: str | None) -> Claims | Wait: ...
+    def claims_of(self, message: Message, token: str | None, room: str = "") -> Claims | Wait: ...
 
     def assign_claims(
         self,
@@ -168,7 +168,7 @@ class SessionHandler:
         session = message.caller.session
         is_wide = self.wide_names and not params.room.startswith(REGISTRY)
         check_name(params.room, "$.room", is_wide=is_wide)
-        if isinstance(claims := self.auth.claims_of(message, params.token), Wait):
+        if isinstance(claims := self.auth.claims_of(message, params.token, params.room), Wait):
             return claims
         if message.caller.anonymous is not None:
             claims = self.auth.anonymous.claims_in(claims, params.room)
