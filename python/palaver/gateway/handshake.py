@@ -91,12 +91,17 @@ class AcceptedUpgrade(NamedTuple):
     anonymous: AnonymousHandshake | None = None
 
     def response(self) -> bytes:
-        accept = b2a_base64(sha1(self.key.encode() + _ACCEPT_GUID).digest(), newline=False)
-        protocol = f"Sec-WebSocket-Protocol: {self.subprotocol}\r\n".encode() if self.subprotocol else b""
-        return (
-            b"HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"
-            b"Sec-WebSocket-Accept: %b\r\n%b\r\n" % (accept, protocol)
-        )
+        return upgrade_response(self.key, self.subprotocol)
+
+
+def upgrade_response(key: str, subprotocol: str | None = None) -> bytes:
+    """Return the response that accepts a request with this Sec-WebSocket-Key."""
+    accept = b2a_base64(sha1(key.encode() + _ACCEPT_GUID).digest(), newline=False)
+    protocol = f"Sec-WebSocket-Protocol: {subprotocol}\r\n".encode() if subprotocol else b""
+    return (
+        b"HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"
+        b"Sec-WebSocket-Accept: %b\r\n%b\r\n" % (accept, protocol)
+    )
 
 
 def _bad_request(reason: str, advice: str = "") -> HttpRefusal:

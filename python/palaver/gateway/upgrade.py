@@ -81,7 +81,7 @@ class PendingUpgrade(asyncio.BufferedProtocol):
         peer: str,
     ) -> None:
         self._table = table
-        self._peer = normal_address(peer) or ""
+        self._peer = (normal_address(peer) or "") if ":" in peer else peer  # the system's IPv4 addresses are canonical
         self._transport: asyncio.Transport | None = None
         self._opening: asyncio.Future[Any] | None = None
         self._silent_socket: socket.socket | None = None

@@ -6,6 +6,7 @@ import asyncio
 import json
 import time
 from contextlib import asynccontextmanager
+from functools import partial
 from urllib.parse import urlencode
 
 import aiohttp
@@ -224,6 +225,15 @@ async def test_malformed_message_is_answered_with_its_cause_and_ends_the_socket(
             assert (await receive(socket))["type"].lower() == "error"
             assert await is_closed(socket)
         assert node.node.gateway.counters.handler_errors == 0
+
+
+async def test_binary_message_ends_only_the_socket_of_its_sender():
+    async with running_node(anonymous=OPEN) as node, doors(node.url) as door:
+        alice, bob, mallory = [await door.peer(name) for name in ("alice", "bob", "mallory")]
+        await mallory.send_bytes(b'{"type":"OFFER","dst":"bob","payload":"\xff"}')
+        assert await is_closed(mallory)
+        await alice.send_json(offer("bob", payload="grüß dich"), dumps=partial(json.dumps, ensure_ascii=False))
+        assert await receive(bob) == offer("bob", "alice", "grüß dich")
 
 
 async def test_oversized_input_is_refused():

@@ -20,7 +20,11 @@ from palaver.client import connect
 from palaver.client.ice_servers import is_built_in
 
 PAGE = "https://game.example"
-EXTERNAL = {"ice_servers": ("stun:127.0.0.1:9999",), "turn_servers": ("turn:127.0.0.1:9999",), "turn_secret": "external"}
+EXTERNAL = {
+    "ice_servers": ("stun:127.0.0.1:9999",),
+    "turn_servers": ("turn:127.0.0.1:9999",),
+    "turn_secret": "external",
+}
 
 
 def settings_with(**anonymous):

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 from typing import Final
 
 from jwt.utils import base64url_decode
+from msgspec import Struct
 
 from palaver.auth.anonymous import SWITCHED_OFF, WRONG_ORIGIN, AddressBudget
 from palaver.gateway.refusal import quote_untrusted
@@ -38,8 +38,7 @@ class TokenBudget:
         return None
 
 
-@dataclass(slots=True)
-class Caller:
+class Caller(Struct):
     """Admitted client."""
 
     address: str

@@ -111,16 +111,12 @@ class PeerJsSocket(RelaySocket):
         claim, self._claim, self._on_alive = self._claim, None, None
         self._context.relay.release(claim)
 
-    def deliver(self, messages: list[bytes]) -> None:
-        if self._early is None:
-            super().deliver(messages)
-        else:
-            self._early += messages
-            self.pause_reading()
-
     def _handle(self, message: bytes) -> None:
         if message == _HEARTBEAT:
             return
+        if self._early is not None:
+            self._early.append(message)
+            return self.pause_reading()
         try:
             parsed: _Message = decode_message(_decoder, message)
         except ProtocolError:

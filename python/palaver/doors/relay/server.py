@@ -6,8 +6,10 @@ import asyncio
 import re
 from collections.abc import Callable, Coroutine
 from http import HTTPStatus
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 from urllib.parse import parse_qsl, unquote
+
+from msgspec import Struct
 
 from palaver.doors.relay.access import Caller, RelayAccess, is_palaver_token, quote_origins
 from palaver.doors.relay.peerjs import PeerJsSocket, check_id, expiry_frame, random_id
@@ -18,7 +20,7 @@ from palaver.doors.websocket import PendingSocket
 from palaver.gateway import ClientGateway
 from palaver.gateway.connection_table import HttpRequestHandler
 from palaver.gateway.frames import close_frame
-from palaver.gateway.handshake import AcceptedUpgrade, parse_request, split_list, upgrade_refusal
+from palaver.gateway.handshake import parse_request, split_list, upgrade_refusal, upgrade_response
 from palaver.gateway.refusal import REFUSED, HttpRefusal
 from palaver.gateway.socket_transport import SocketTransport
 from palaver.native import upgrade_request
@@ -44,7 +46,7 @@ _ID_RESPONSE: Final = (
 _NO_DISCOVERY: Final = HttpRefusal(HTTPStatus.UNAUTHORIZED, "this server does not list its ids")
 
 
-class _Target(NamedTuple):
+class _Target(Struct):
     """Values from the URL of a WebSocket."""
 
     kind: type[RelaySocket]
@@ -55,7 +57,7 @@ class _Target(NamedTuple):
     """Whether `token` is meant for the node. Without that option, PeerJS sends some random characters in its place."""
 
 
-class _Upgrade(NamedTuple):
+class _Upgrade(Struct):
     target: _Target
     response: bytes
     address: str
@@ -157,7 +159,7 @@ class RelayDoors:
     def _parse_upgrade(self, target: _Target, head: bytes, peer: str) -> _Upgrade | HttpRefusal:
         if (parsed := upgrade_request(head)) is not None:
             _, host, key, origin, _, forwarded = parsed
-            origins, hops = [] if origin is None else [origin], split_list(forwarded)
+            origins, hops = [] if origin is None else [origin], forwarded and split_list(forwarded)
         else:  # without `proxy_http_version`, nginx forwards upgrades as HTTP/1.0
             request = parse_request(head.replace(b" HTTP/1.0\r\n", b" HTTP/1.1\r\n", 1))
             if isinstance(request, HttpRefusal):
@@ -167,7 +169,7 @@ class RelayDoors:
             host, key = request.all("host")[0], request.all("sec-websocket-key")[0]
             origins, hops = request.all("origin"), request.tokens("x-forwarded-for")
         address = self._gateway.policy.client_address(peer, hops) if hops else peer
-        return _Upgrade(target, AcceptedUpgrade(key, None, None, address, host).response(), address, host, origins)
+        return _Upgrade(target, upgrade_response(key), address, host, origins)
 
     async def _admit_token(self, upgrade: _Upgrade, pending: PendingSocket) -> None:
         target, policy = upgrade.target, self._gateway.policy

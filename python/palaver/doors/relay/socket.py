@@ -14,7 +14,7 @@ from palaver.doors.relay.access import Caller, RelayAccess
 from palaver.gateway import WebSocketConnection
 from palaver.gateway.connection_table import ConnectionTable
 from palaver.gateway.refusal import LIMIT_EXCEEDED
-from palaver.native import replace_lone_surrogates
+from palaver.native import replace_lone_surrogates, take_messages
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.codec import TEXT, data_frame
 from palaver.protocol.errors import REASONS, ProtocolError
@@ -111,13 +111,20 @@ class RelaySocket(WebSocketConnection):
         self._context.sockets[self.id] = self
         self._context.clients[self.door] += 1
         self.push_frame(response)
-        reader = self.attach(descriptor)
-        reader.is_binary_known = True  # replies are text, even for a client that sends its JSON in binary frames
+        self.adopt(descriptor, binary=False)  # only text is known to be UTF-8, without which its receivers would fail
+        self.fast_path = self
         if self.caller.claims is not None:
             self._table.wheel.set(self, self.opened_at)
         self._begin()
         if data:
-            reader.feed(data)
+            self._reader.feed(data)
+
+    def take(self, buffer: memoryview, size: int, max_payload: int) -> tuple[int, int, int]:
+        """Handle the whole messages at the start of a read, without the frame reader. Return their bytes, number and payload."""
+        messages, payload, consumed = take_messages(buffer, size, TEXT, max_payload)
+        if messages:
+            self.deliver(messages)
+        return consumed, len(messages), payload
 
     def deliver(self, messages: list[bytes]) -> None:
         charge, now = self.caller.budget.charge, self._table.clock()

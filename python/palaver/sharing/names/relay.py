@@ -147,7 +147,14 @@ class NameRelay:
 
     def send(self, name: str, frame: bytes, sender: str = "") -> None:
         """Send a frame to the listeners of a name. With the name of a `sender`, the frame waits for a holder."""
-        self._post(self.owner_of(name), wire.NameSend(name, frame, sender))
+        local = self._held.get(name) or (None if self._weights else self._topics.get(name))
+        if local is None or local.owner != self._me or not self.directory.is_complete:
+            self._post(self.owner_of(name), wire.NameSend(name, frame, sender))
+        elif isinstance(local, Claim):  # this process is the owner, and has all listeners
+            local.claimant.send_frame(frame)
+        else:
+            for listener in local.listeners:
+                listener.send_frame(frame)
 
     # --- interface for the cluster ---
 
