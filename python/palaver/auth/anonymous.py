@@ -10,7 +10,7 @@ import fnmatch
 import glob
 import math
 import re
-from collections import Counter, OrderedDict
+from collections import OrderedDict, defaultdict
 from collections.abc import Sequence
 from hashlib import blake2b
 from typing import Final
@@ -61,7 +61,7 @@ class AddressBudget:
     def __init__(self, access: AnonymousAccess) -> None:
         self.names = 0
         """Number of participants, PeerJS ids and y-webrtc subscriptions, for `anonymous.names_per_address`."""
-        self.rooms: Counter[str] = Counter()
+        self.rooms: defaultdict[str, int] = defaultdict(int)
         """Number of participants by room."""
         self._access = access
         self._messages_due = self._bytes_due = -math.inf  # theoretical arrival times (GCRA)
@@ -107,9 +107,10 @@ class AnonymousAccess:
         )
         """Number of refusals by the setting that has caused them."""
         self._live = settings
-        self._budgets: WeakValueDictionary[str, AddressBudget] = WeakValueDictionary()
         self._recent: OrderedDict[str, AddressBudget] = OrderedDict()
-        """Budgets that were used last, so that reconnecting resets no limit. Others live as long as somebody keeps them."""
+        """Budgets that were used last, so that reconnecting resets no limit."""
+        self._displaced: WeakValueDictionary[str, AddressBudget] = WeakValueDictionary()
+        """Other budgets, as long as somebody keeps them."""
         self._seats: dict[str, dict[str, AddressBudget]] = {}
         """Budgets that the anonymous participants count against, by room and identity."""
         self.configure()
@@ -137,12 +138,12 @@ class AnonymousAccess:
     def budget(self, address: str) -> AddressBudget:
         """Return the budget that all anonymous clients from an IPv4 address or an IPv6 prefix share."""
         key = limit_key(address, self._live.gateway.ipv6_prefix)
-        if (budget := self._budgets.get(key)) is None:
-            budget = self._budgets[key] = AddressBudget(self)
-        self._recent[key] = budget
-        self._recent.move_to_end(key)
+        budget = self._recent[key] = (
+            self._recent.pop(key, None) or self._displaced.pop(key, None) or AddressBudget(self)
+        )
         while len(self._recent) > self._live.limits.remembered_callers:
-            self._recent.popitem(last=False)
+            oldest, displaced = self._recent.popitem(last=False)
+            self._displaced[oldest] = displaced
         return budget
 
     # --- claims ---
