@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable
 from enum import Enum, auto
 from functools import partial
-from typing import Any, Final, Protocol, Self
+from typing import Any, Final, Self
 
 import msgspec
 
@@ -40,11 +40,6 @@ from palaver.signaling.ports import Connection, FastPathHandler
 
 MAX_CLOSE_FRAME_BYTES: Final = 127
 """Size of the longest CLOSE frame of a server, in bytes (RFC 6455 § 5.5)."""
-
-
-class FrameTaker(Protocol):
-    def take(self, buffer: memoryview, size: int, max_payload: int, /) -> tuple[int, int, int]:
-        """Handle the frames at the start of a read. Return their size, the number of messages, and the size of the payloads."""
 
 
 class FrameReader(SocketReader, asyncio.BufferedProtocol):
@@ -367,7 +362,7 @@ class WebSocketConnection(Outbox):
         """Whether the client can resume on this socket, so that a close with STATE_GAP only resets the socket."""
         self.accepts_keepalives = False
         """Whether the client expects keepalive notifications. Other clients may not expect notifications without `seq`."""
-        self.fast_path: FastPathHandler | FrameTaker | None = None
+        self.fast_path: FastPathHandler | None = None
         self.wheel_slot = -1
         self.inbox: Inbox | None = None
         self._table = table

@@ -112,7 +112,7 @@ class RelaySocket(WebSocketConnection):
         self._context.clients[self.door] += 1
         self.push_frame(response)
         self.adopt(descriptor, binary=False)  # only text is known to be UTF-8, without which its receivers would fail
-        self.fast_path = self
+        self.fast_path = self  # type: ignore[assignment]  # the frame reader only calls `take`
         if self.caller.claims is not None:
             self._table.wheel.set(self, self.opened_at)
         self._begin()
