@@ -6,7 +6,7 @@ import random
 from collections import deque
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from palaver.client import ChannelError
@@ -69,6 +69,7 @@ class ReliablePath:
         self.sender.rewind()
 
 
+@settings(max_examples=settings().max_examples // 4)  # each example moves several windows of data
 @given(st.integers(0, 1 << 32), st.sampled_from([0, (1 << 32) - 40]))
 def test_reliable_messages_arrive_once_and_in_order_across_replaced_connections(seed: int, first_piece: int) -> None:
     chance, path = random.Random(seed), ReliablePath(first_piece)

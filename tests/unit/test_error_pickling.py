@@ -20,6 +20,7 @@ PUBLIC = {
 ARGUMENTS = {
     "AdminError": (404, "not_found", "no such room"),
     "AdminUnreachable": ("http://127.0.0.1:7881", URLError(ConnectionRefusedError(111, "Connection refused"))),
+    "ChannelError": ("not_open", "no peer"),
     "ConnectionLost": (4500, "kicked"),
     "FrameError": ("a rule", 1002),
     "MessageSizeError": ("a rule", 1009),

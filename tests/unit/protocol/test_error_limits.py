@@ -18,7 +18,7 @@ from palaver.protocol.errors import LIMITS, ExceededLimit
 from palaver.signaling.ports import BadSdp
 
 SOURCE = Path(palaver.__file__).parent
-WITHOUT_DATA = ("doors/livekit/", "webhooks/join_authorizer.py")
+WITHOUT_DATA = ("doors/livekit/", "doors/relay/", "webhooks/join_authorizer.py")
 """Modules whose errors become close reasons, Twirp errors or log lines, none of which has `data`."""
 STATES_LIMIT = re.compile(r"(at most|more than|deeper than|within|up to|holds 1 to|carries) [{\d]")
 ERROR_CLASS = re.compile(r"ProtocolError|NodeFullError|SdpError|BadSdp|Obstacle")

@@ -99,6 +99,7 @@ def test_every_room_field_is_replicated_or_explicitly_excluded(stage: Stage) -> 
         "timers",
         "disconnected",
         "uncounted",
+        "anonymous_count",
         "dependents",
         "message_readers",
         "parts",
