@@ -138,9 +138,8 @@ class AnonymousAccess:
     def budget(self, address: str) -> AddressBudget:
         """Return the budget that all anonymous clients from an IPv4 address or an IPv6 prefix share."""
         key = limit_key(address, self._live.gateway.ipv6_prefix)
-        budget = self._recent[key] = (
-            self._recent.pop(key, None) or self._displaced.pop(key, None) or AddressBudget(self)
-        )
+        known = self._recent.pop(key, None) or self._displaced.pop(key, None)
+        budget = self._recent[key] = AddressBudget(self) if known is None else known
         while len(self._recent) > self._live.limits.remembered_callers:
             oldest, displaced = self._recent.popitem(last=False)
             self._displaced[oldest] = displaced
