@@ -488,6 +488,8 @@ def _read_secret(file: str, *, may_span_lines: bool) -> str:
 
 
 def _strip_value(setting: Setting, text: str) -> str:
+    if setting.is_list and (quoted := text.strip()).startswith('"["') and quoted.endswith('"]"'):
+        return quoted[1:-1]  # a JSON array has quotes of its own
     return text.strip() if setting.path == TURN_SECRET else normalize_secret(text)
 
 
