@@ -7,7 +7,7 @@ import heapq
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator
 from heapq import merge
-from itertools import chain
+from itertools import chain, groupby
 from typing import Final
 
 from msgspec.structs import asdict
@@ -151,14 +151,14 @@ class RoomsApi:
         Without `query.cluster`, prepared rooms that another node would own are omitted.
         """
         is_shown = None if query.cluster or self._nodes is None else self._nodes.would_own
-        is_by_name = query.order == "name"
-        unopened = (
-            name
-            for name in self._administration.prepared.names_after(after if is_by_name else "")
-            if name not in self._sessions.rooms and (is_shown is None or is_shown(name))
-        )
+        rooms, prepared = self._sessions.rooms, self._administration.prepared
         opened = self._sessions.index.in_order(query.order, after)
-        return merge(opened, unopened) if is_by_name else chain(opened, unopened)
+        if query.order == "name":
+            # Filtering before the merge would search the whole list for its next unopened room, on every page.
+            names: Iterator[str] = (name for name, _ in groupby(merge(opened, prepared.names_after(after))))
+        else:
+            names = chain(opened, (name for name in prepared.names_after("") if name not in rooms))
+        return names if is_shown is None else (name for name in names if name in rooms or is_shown(name))
 
     def _find_room(self, call: OperationCall) -> Room:
         return self._administration.find_room(call.path["room"])

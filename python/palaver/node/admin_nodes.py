@@ -39,7 +39,7 @@ class LinkedClusterAdminClient:
         successor = router.replica_sender.holder(room.id)
         return RoomLocation(
             node=self.this_node(),
-            successor=None if successor is None else self._ref(successor.node),
+            successor=None if successor is None else self._linked_ref(successor),
             term=router.ownership.term(room.id),
             since=round(time.time() - time.monotonic() + room.opened_at),
         )
@@ -51,7 +51,7 @@ class LinkedClusterAdminClient:
         sink = session.sink
         if sink is None:
             return None
-        return self._ref(sink.home.node) if isinstance(sink, RemoteClient) else self.this_node()
+        return self._linked_ref(sink.home) if isinstance(sink, RemoteClient) else self.this_node()
 
     def confirm(self, room: str, confirmed: Callable[[], None]) -> None:
         local_room = self._sessions.rooms.get(room)
@@ -156,6 +156,11 @@ class LinkedClusterAdminClient:
         self._rooms.router.owner_requests.send(member, request, lambda reply: resolve_future(future, reply))
         reply = await future
         return None if reply is None else AdminResponse(reply.status, reply.body)
+
+    def _linked_ref(self, member: NodeIncarnation) -> NodeRef:
+        """Return the id and name of a member for an entry of a list. `_ref` would wait for the gossip thread each time."""
+        name = self._rooms.router.roster.name_of(member)
+        return NodeRef(member.node, name) if name else self._ref(member.node)
 
     def _ref(self, node: str) -> NodeRef:
         member = self._membership.member(node)

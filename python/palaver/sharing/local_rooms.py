@@ -201,8 +201,7 @@ class LocalRooms:
 
     def moving_rooms(self) -> list[str]:
         """Return the rooms that this node has just handed over, is restoring, or has a lost owner's replica of."""
-        members = self.roster.members
-        orphans = (room for room, replica in self.replicas.items() if replica.owner not in members)
+        orphans = self.replicas.rooms_of_others(self.roster.members)
         return [*self.ownership.handed_over, *self.plane.sessions.turns.operations, *orphans]
 
     def hand_over(self, room: str, target: NodeIncarnation | None = None, reason: ReleaseReason = "drain") -> bool:

@@ -188,6 +188,10 @@ class NodeRoster:
                 self._eligible[self.links.me.node] = self._own_status
         return self._eligible
 
+    def name_of(self, member: NodeIncarnation) -> str:
+        """Return the name that a linked member has announced, or an empty string."""
+        return self._statuses.get(member, UNANNOUNCED).name
+
     def region_of(self, member: NodeIncarnation) -> str:
         """Return the region of a linked member, and this node's region for any other."""
         return self._statuses.get(member, self._own_status).region

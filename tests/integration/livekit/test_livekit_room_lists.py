@@ -14,12 +14,13 @@ from livekit.protocol.room import CreateRoomRequest, ListRoomsRequest, ListRooms
 
 from harness.clients.operator import ADMIN_SETTINGS, ADMIN_TOKEN, ask
 from harness.clients.raw_client import joined_client
+from harness.inputs.crowd import count_instructions
 from harness.livekit.server_api import call_api, server_token, two_nodes
 from harness.processes.cluster import kill_together, open_room_at, process_cluster
 from harness.processes.node import RunningNode
 from harness.processes.process import serving_process
 from harness.suite.suites import for_soak
-from harness.suite.waiting import poll_until
+from harness.suite.waiting import poll_until, wait_until
 from palaver.admin import open_rooms
 from palaver.admin.requests import AdminRequest, decode_response
 from palaver.admin.schemas import RoomPage
@@ -68,6 +69,20 @@ async def test_page_is_full_although_one_node_has_more_than_its_share(pair: Pair
     request = AdminRequest("listRooms", {}, {"cluster": "true", "limit": "28"})
     page = decode_response(await pair.asked.node.admin_service.door_api.execute(request), RoomPage)
     assert ([room.id for room in page.rooms], page.cursor, page.total) == (pair.rooms[:28], pair.rooms[27], 30)
+
+
+async def test_page_of_rooms_examines_no_replicas_and_asks_gossip_for_no_successor(
+    pair: Pair, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    successor, membership = pair.asked.node.rooms.router, pair.asked.node.cluster
+    await wait_until(lambda: all(map(pair.owner.replica_sender.holder, pair.rooms)) and len(successor.replicas) == 30)
+    assert count_instructions(successor.rooms.moving_rooms) < 5 * len(pair.rooms)
+    queries, member = [], type(membership).member
+    monkeypatch.setattr(type(membership), "member", lambda self, node: queries.append(node) or member(self, node))
+    request = AdminRequest("listRooms", {}, {"cluster": "true"})
+    page = decode_response(await pair.asked.node.admin_service.door_api.execute(request), RoomPage)
+    assert [room.successor.name for room in page.rooms] == [membership.name] * len(pair.rooms)
+    assert len(queries) < 10
 
 
 async def test_list_has_a_room_that_moves_to_a_node_which_has_already_answered(pair: Pair) -> None:

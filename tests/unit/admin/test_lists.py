@@ -16,6 +16,7 @@ from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.rooms import SEARCH_BATCH, search_names
 from palaver.admin.schemas import Order, PageQuery
 from palaver.admin.views import page, room_sort_key
+from palaver.protocol.methods.prepared import PrepareRoom
 from palaver.signaling.administration import OPERATOR
 
 LIMITS = {"requests_per_second": 10**6, "request_burst": 10**6}
@@ -70,6 +71,17 @@ def test_cpu_cost_of_an_admin_api_page_does_not_grow_with_the_list(
     assert count_instructions(lambda: many.page(id, limit=5, **query)) < 1.2 * count_instructions(
         lambda: few.page(id, limit=5, **query)
     )
+
+
+def test_cpu_cost_of_a_page_of_rooms_does_not_grow_with_the_prepared_rooms_that_are_open() -> None:
+    def cost(size: int) -> int:
+        operator = Operator(size)
+        for name in [*operator.stage.plane.sessions.rooms, "m"]:
+            operator.stage.plane.prepared.prepare(PrepareRoom(id=name))
+        assert [room.id for room in operator.page("listRooms", limit=3).rooms] == ["large", "m", "room0"]
+        return count_instructions(lambda: operator.page("listRooms", limit=5))
+
+    assert cost(120) < 1.2 * cost(12)
 
 
 @pytest.mark.parametrize("id", PAGES)

@@ -258,11 +258,13 @@ class ReplicaStore(dict[str, Replica]):
         """Called with a replica that is deleted although the room's owner may lack its decisions."""
         self._slices: dict[NodeIncarnation, dict[str, dict[str, bytes]]] = {}
         """Encoded participants of replicas that are still arriving, by sender, room and peer id. No takeover sees these."""
+        self._owners: set[NodeIncarnation] = set()
+        """Owners of all replicas, and perhaps of deleted ones."""
 
     def store(self, owner: NodeIncarnation, snapshot: Snapshot, term: int, region: str) -> None:
         """Keep a replica of a room that this node has handed to `owner`, or has itself suspended during a partition."""
         self.discard(snapshot.room.id)
-        replica = self[snapshot.room.id] = Replica(owner, self._limits())
+        replica = self._create(snapshot.room.id, owner)
         replica.term, replica.clock_offset, replica.room = term, 0.0, wire.encode(snapshot.room)
         replica.region, replica.decisions = region, wire.encode(snapshot.decisions)
         replica.participants = {participant.peer: wire.encode(participant) for participant in snapshot.participants}
@@ -272,6 +274,11 @@ class ReplicaStore(dict[str, Replica]):
         events = [wire.encode(event) for event in snapshot.events]
         replica.add_events(wire.ReplicatedEvents(snapshot.room.id, snapshot.seq, snapshot.old, events))
 
+    def _create(self, room: str, owner: NodeIncarnation) -> Replica:
+        self._owners.add(owner)
+        replica = self[room] = Replica(owner, self._limits())
+        return replica
+
     def discard(self, room: str, *, is_sent: bool = False) -> Replica | None:
         """Remove and return a replica that its owner has not dropped. `is_sent`: the caller sends it to the room's next owner."""
         if (replica := self.pop(room, None)) is not None:
@@ -280,6 +287,13 @@ class ReplicaStore(dict[str, Replica]):
 
     def rooms_of(self, owner: NodeIncarnation) -> list[str]:
         return [room for room, replica in self.items() if replica.owner == owner]
+
+    def rooms_of_others(self, members: frozenset[NodeIncarnation]) -> list[str]:
+        """Return the rooms whose owners are not among `members`. Examines no replica while all owners are members."""
+        if self._owners <= members:
+            return []
+        self._owners = {replica.owner for replica in self.values()}
+        return [room for room, replica in self.items() if replica.owner not in members]
 
     def unlinked(self, owner: NodeIncarnation, has_ended: bool, region: str) -> None:
         """Handle the closed link to an owner. `has_ended`: the other end has closed the link, as the kernel does after a kill."""
@@ -355,7 +369,7 @@ class ReplicaStore(dict[str, Replica]):
         if is_higher:
             if existing is not None and existing.owner != owner:
                 self.discard(room)
-            replica = self[room] = Replica(owner, self._limits())
+            replica = self._create(room, owner)
             replica.participants = participants
 
 
