@@ -19,6 +19,7 @@ from packaging.utils import canonicalize_name
 from harness.clients.operator import ask
 from harness.networks.host_network import missing_requirement
 from harness.networks.namespaces import machine_network
+from harness.processes.command import run
 from harness.processes.counters import Above, assert_counters
 from harness.processes.process import serving_process
 from harness.programs.program_import import import_program
@@ -185,6 +186,13 @@ def test_node_is_forked_unless_its_environment_needs_a_real_start(tmp_path: Path
             assert isinstance(node.process, kind)
             assert ask(node.http, "/readyz").status == 200
             node.stop()
+
+
+@needs_linux
+@pytest.mark.parametrize("argument", ["config-doc", "--no-such-option"])
+def test_forked_command_has_the_result_of_a_real_start(argument: str) -> None:
+    forked, real = run(argument), run(argument, TZ="Asia/Tokyo")
+    assert (forked.returncode, forked.stdout, forked.stderr) == (real.returncode, real.stdout, real.stderr)
 
 
 @pytest.mark.parametrize(

@@ -8,6 +8,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+from harness.processes.forked_nodes import fork_node
 from harness.suite.waiting import TIMEOUT_SECONDS
 
 
@@ -42,10 +43,11 @@ def palaver_in_process(*arguments: str, code: int = 0) -> str:
 
 def run(*arguments: str, python: Path | str = sys.executable, **variables: str) -> subprocess.CompletedProcess[str]:
     """Run the command and return its result. `variables` are added to the environment."""
-    command = [str(python), "-m", "palaver.cli", *arguments]
-    return subprocess.run(
-        command, env=clean_environ(**variables), capture_output=True, text=True, timeout=2 * TIMEOUT_SECONDS
-    )
+    command, environment = [str(python), "-m", "palaver.cli", *arguments], clean_environ(**variables)
+    if forked := fork_node(command, environment):
+        stdout, stderr = forked.communicate(2 * TIMEOUT_SECONDS)
+        return subprocess.CompletedProcess(command, forked.wait(), stdout, stderr)
+    return subprocess.run(command, env=environment, capture_output=True, text=True, timeout=2 * TIMEOUT_SECONDS)
 
 
 async def start_palaver(*arguments: str) -> asyncio.subprocess.Process:

@@ -1,4 +1,4 @@
-"""NodeForker: node processes that are forked from a process that has done the imports, at a fifth of the cost of a real start.
+"""NodeForker: nodes and commands that are forked after the imports, at a fifth of the cost of a real start.
 
 `main` runs in the prepared process, whose argument is the descriptor on which requests arrive.
 """
@@ -18,7 +18,6 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from harness.networks.namespaces import NAMED_NAMESPACES, OWN_NAMESPACE, enter_namespace
-from harness.processes.command import clean_environ
 from harness.suite import uses
 from harness.suite.fork_server import ForkedProcess, ForkServer, serve_forks, socket_pair
 from harness.suite.wait_monitor import FORK_SERVER
@@ -39,10 +38,10 @@ def _without_settings(environment: Mapping[str, str]) -> dict[str, str]:
 
 
 class NodeForker:
-    """Fork servers for nodes, which start on first use. Call `close` at the end."""
+    """Fork servers for nodes and commands, which start on first use. Call `close` at the end."""
 
-    def __init__(self) -> None:
-        self._environment = clean_environ()
+    def __init__(self, environment: Mapping[str, str]) -> None:
+        self._environment = environment
         self._servers: list[ForkServer] = []
         self._processes: list[subprocess.Popen[bytes]] = []
         self._forks = 0
@@ -98,7 +97,7 @@ forker: NodeForker | None = None
 
 
 def fork_node(command: Sequence[str | Path], environment: Mapping[str, str]) -> ForkedProcess | None:
-    """Fork a node for the running test, or return None if the test or the command needs a real start."""
+    """Fork a node or a command for the running test, or return None if the test or the command needs a real start."""
     if forker is None or uses.running_test is None or uses.running_test.get_closest_marker("real_start"):
         return None
     return forker.fork(command, environment)

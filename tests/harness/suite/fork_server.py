@@ -13,6 +13,7 @@ import socket
 import subprocess
 import threading
 from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from typing import IO, Any
 
@@ -61,6 +62,17 @@ class ForkedProcess:
         if (code := self.poll()) is None:
             raise subprocess.TimeoutExpired(f"process {self.pid}", timeout or 0)
         return code
+
+    def communicate(self, timeout: float) -> tuple[str, str]:
+        """Wait for the end, and return stdout and stderr. After `timeout` seconds, kill the process and raise TimeoutExpired."""
+        assert self.stdout is not None and self.stderr is not None, "both are pipes"
+        with self.stdout, self.stderr, ThreadPoolExecutor() as threads:
+            stdout, stderr = threads.submit(self.stdout.read), threads.submit(self.stderr.read)
+            try:
+                self.wait(timeout)
+            finally:
+                self.kill()
+            return stdout.result(), stderr.result()
 
     def send_signal(self, number: int) -> None:
         if self.poll() is None:

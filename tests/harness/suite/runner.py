@@ -19,6 +19,7 @@ from _pytest.runner import runtestprotocol
 
 from harness.networks.namespaces import isolate_process
 from harness.processes import forked_nodes
+from harness.processes.command import clean_environ
 from harness.suite import uses
 from harness.suite.own_process import OwnProcesses, tear_down_fixtures
 from harness.suite.wait_monitor import WaitMonitor
@@ -44,7 +45,7 @@ class Runner:
         if os.path.exists("/proc/self/schedstat"):
             self._monitor = WaitMonitor()
             self._stack.callback(self._monitor.close)
-        forker = forked_nodes.forker = forked_nodes.NodeForker()
+        forker = forked_nodes.forker = forked_nodes.NodeForker(clean_environ())
         self._stack.callback(forker.close)
         if files := {test.path for test in session.items if test.get_closest_marker("hosts")}:
             forker.start()  # so that all processes share its servers

@@ -19,7 +19,7 @@ MARKERS = {
     "measured_gaps": "measures gaps or lost frames in real time",
     "hosts": "creates sockets in network namespaces",
     "full_chromium": "needs windows, permission prompts or other parts that Chromium's headless shell lacks",
-    "real_start": "tests a command, a signal or an installation, so its nodes are not forked",
+    "real_start": "tests a command, a signal or an installation, so its nodes and commands are not forked",
 }
 """Meaning of each marker."""
 TIMERS = {"default_timeouts": 1.5, "shaped_link": 0.3, "measured_gaps": 0.3}
