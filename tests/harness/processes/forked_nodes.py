@@ -25,7 +25,7 @@ from harness.suite.wait_monitor import FORK_SERVER
 PALAVER = (sys.executable, "-m", "palaver.cli")
 IMPORTS = (
     *("uvloop", "palaver.cli.structured", "palaver.cli.workers", "palaver.node.node", "palaver.media.native"),
-    *("palaver.doors.livekit.adapter", "palaver.doors.livekit.server_rpc"),
+    *("palaver.doors.livekit.adapter", "palaver.doors.livekit.server_rpc", "palaver.cli.disk_watchdog"),
 )
 """Modules that the server imports in addition to those of the commands."""
 SERVERS = 2
