@@ -155,7 +155,7 @@ def test_agent_job_is_run_by_exactly_one_agent_after_a_partition_heals() -> None
     assert jobs_of(office.nodes[office.owner()].plane.sessions.rooms["room"]).keys() == {job}
 
 
-@pytest.mark.parametrize("seed", seeds(40, quick=4))
+@pytest.mark.parametrize("seed", seeds(40, quick=2))
 def test_each_agent_job_has_exactly_one_agent_after_random_fault_sequences(seed: int) -> None:  # noqa: PLR0912
     office = Office(
         "a", "b", "c", "d", workers=4, seed=seed, agents=AgentSettings(healthy_seconds=0.1, max_attempts=100)

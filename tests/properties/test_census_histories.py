@@ -336,13 +336,13 @@ def history(seed: int, *, has_routing: bool = True) -> Counter[str]:
     return cluster.counts
 
 
-@pytest.mark.parametrize("seed", seeds(300, quick=5))
+@pytest.mark.parametrize("seed", seeds(300, quick=2))
 def test_claims_that_ask_one_member_keep_one_owner_and_rising_epochs(seed: int) -> None:
     counts = history(seed)
     assert counts["one"] and counts["joins"]
 
 
-@pytest.mark.parametrize("seed", seeds(12, quick=2))
+@pytest.mark.parametrize("seed", seeds(12, quick=1))
 def test_postponed_rounds_and_batched_claims_of_large_clusters_keep_one_owner(seed: int) -> None:
     with (
         patch.multiple(census, FEW_MEMBERS=0, POSTPONE_SECONDS_PER_LINK=0.05),

@@ -15,6 +15,7 @@ from unittest.mock import patch
 
 import pytest
 
+from harness.suite.suites import first_in_ci
 from palaver.sharing.census import RoomCensus
 from palaver.sharing.ownership import Ownership
 from properties.test_census_histories import BrokenInvariant, history
@@ -84,7 +85,7 @@ BUGS = {
 
 @pytest.mark.slow
 @pytest.mark.untimed
-@pytest.mark.parametrize("name", BUGS)
+@pytest.mark.parametrize("name", first_in_ci(4, BUGS))
 def test_history_breaks_an_invariant_without_each_safeguard_of_the_census(name: str) -> None:
     assert BUGS[name].is_detected_by(BUGS[name].seed)
 

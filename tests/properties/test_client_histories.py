@@ -17,10 +17,13 @@ from harness.histories.shipped.judge import judge
 from harness.histories.shipped.testbed import ROOT, Processes, client_processes
 from harness.histories.shipped.workload import FAULTS, LANGUAGES, record_history, scenario_of
 from harness.releases.earlier_release import RELEASE_0_8, extract, missing_history
+from harness.suite.suites import for_soak
 
 pytestmark = [needs_node, pytest.mark.slow, pytest.mark.untimed]
-CI_SEEDS = range(2 * len(FAULTS))
-SOAK_SEEDS = range(CI_SEEDS.stop, CI_SEEDS.stop + 80)
+FIRST_SEEDS = range(2 * len(FAULTS))
+CI_SEEDS = (2, 3, 6, 9, 10, 11, 17, 20, 21, 25)
+"""Seeds with short histories that together have every fault and entrance."""
+SOAK_SEEDS = range(FIRST_SEEDS.stop, FIRST_SEEDS.stop + 80)
 
 
 @pytest.fixture(scope="module")
@@ -51,7 +54,7 @@ def assert_laws(processes: Processes, seeds: Sequence[int], languages: Sequence[
             pytest.fail(f"seed {seed} with {' and '.join(languages)}: {violations[:5]}")
 
 
-@pytest.mark.parametrize("seed", CI_SEEDS)
+@pytest.mark.parametrize("seed", [*CI_SEEDS, *for_soak(*(seed for seed in FIRST_SEEDS if seed not in CI_SEEDS))])
 def test_both_clients_keep_their_laws_in_one_room(processes: Processes, seed: int) -> None:
     assert_laws(processes, [seed], LANGUAGES)
 
@@ -83,7 +86,7 @@ def test_a_seed_repeats_its_history(processes: Processes) -> None:
 def test_the_clients_of_release_0_8_break_every_law(processes_of_0_8: Processes, language: Language) -> None:
     """Show that the judge can fail. The nodes are today's."""
     seeds_by_law = defaultdict(list)
-    scenarios = [scenario_of(seed, [language]) for seed in CI_SEEDS]
+    scenarios = [scenario_of(seed, [language]) for seed in FIRST_SEEDS]
     # Today's nodes deliver missed descriptions, so a page's negotiation stalls mostly after an unusable one.
     scenarios += [scenario_of(seed, [language])._replace(faults=("unusable_description",)) for seed in range(100, 106)]
     for scenario in scenarios:

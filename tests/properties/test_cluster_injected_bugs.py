@@ -9,6 +9,7 @@ import pytest
 
 from harness.processes.settings import node_settings
 from harness.simulation.nodes import Cluster
+from harness.suite.suites import first_in_ci
 from palaver.links.indirect import IndirectLinks
 from palaver.rooms.event_ids import EventIdAllocator
 from palaver.rooms.room import DepartedPeers, Room
@@ -169,7 +170,7 @@ def test_cluster_fault_scenarios_pass_when_no_bug_is_injected(scenario: Callable
     scenario()
 
 
-@pytest.mark.parametrize("mistake", MISTAKES)
+@pytest.mark.parametrize("mistake", first_in_ci(4, MISTAKES))
 def test_cluster_fault_scenarios_detect_each_deliberately_injected_bug(
     mistake: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:

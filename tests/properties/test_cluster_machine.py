@@ -400,6 +400,8 @@ def history(seed: int, steps: int = STEPS) -> Counter[str]:
     return machine.seen
 
 
+@pytest.mark.slow
+@pytest.mark.untimed
 @pytest.mark.parametrize("part", seeds(5, quick=1))
 def test_clients_resume_without_event_loss_under_random_cluster_faults(part: int) -> None:
     seen: Counter[str] = Counter()
@@ -414,7 +416,7 @@ def test_clients_resume_without_event_loss_under_random_cluster_faults(part: int
         assert seen[each] > 0, "the histories have what they are for"
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", seeds(4, quick=2))
 def test_cluster_invariants_hold_when_room_state_is_replicated_in_chunks(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -15,6 +15,7 @@ import pytest
 from harness.processes.settings import KEY_ID, SECRET
 from harness.simulation.nodes import Cluster, ClusterClient, WaitingClient
 from harness.simulation.plane import Refusal, save_rooms
+from harness.suite.suites import first_in_ci, seeds
 from palaver.auth.tokens import mint
 
 pytestmark = pytest.mark.untimed
@@ -323,7 +324,7 @@ def run_meetings(seeds: range) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", range(15))
+@pytest.mark.parametrize("seed", seeds(15, quick=5))
 def test_cluster_agrees_with_the_manual(seed: int) -> None:
     Meeting(seed).run()
 
@@ -355,7 +356,7 @@ MISTAKES = {
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("mistake", MISTAKES)
+@pytest.mark.parametrize("mistake", first_in_ci(3, MISTAKES))
 def test_model_notices_a_planted_mistake(mistake: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(*MISTAKES[mistake])
     with pytest.raises(Disagreement):

@@ -10,6 +10,7 @@ import pytest
 from harness.inputs.random_requests import METHOD_WEIGHTS, ROLES, RandomRequests
 from harness.processes.settings import node_settings
 from harness.simulation.plane import Client, Stage
+from harness.suite.suites import seeds
 from palaver.protocol.events import ProducerClosed
 from palaver.protocol.methods.table import METHODS
 from palaver.rooms.event_dispatcher import EventDispatcher
@@ -27,7 +28,7 @@ def is_told_late(entry: LogEntry, participant: Participant) -> bool:
     return type(entry.event) is ProducerClosed and entry.event.id in participant.lost_producers
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", seeds(4, quick=2))
 def test_a_room_event_reaches_exactly_the_participants_that_may_see_it(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -17,15 +17,15 @@ from harness.histories.history_judge import judge
 from harness.histories.history_testbed import Scenario
 from harness.histories.simulated_histories import SimulatedTestbed, scenario_of, simulate
 
-QUICK_SEEDS = range(27)
-SLOW_SEEDS = range(27, 90)
+CI_SEEDS = range(27)
 
 
 @pytest.mark.parametrize(
     "seeds",
     [
-        pytest.param(QUICK_SEEDS, id="quick"),
-        pytest.param(SLOW_SEEDS, id="slow", marks=[pytest.mark.slow, pytest.mark.untimed]),
+        pytest.param(CI_SEEDS[:4], id="quick"),
+        pytest.param(CI_SEEDS[4:], id="slow", marks=[pytest.mark.slow, pytest.mark.untimed]),
+        pytest.param(range(CI_SEEDS.stop, 90), id="soak", marks=pytest.mark.soak),
     ],
 )
 def test_no_history_has_a_violation(seeds: range) -> None:
@@ -34,8 +34,8 @@ def test_no_history_has_a_violation(seeds: range) -> None:
     assert {seed: verdict.violations for seed, verdict in verdicts.items() if verdict.violations} == {}
 
 
-def test_the_quick_seeds_cover_every_fault_and_cluster() -> None:
-    scenarios = [*map(scenario_of, QUICK_SEEDS)]
+def test_the_seeds_of_ci_cover_every_fault_and_cluster() -> None:
+    scenarios = [*map(scenario_of, CI_SEEDS)]
     assert {fault for scenario in scenarios for fault in scenario.faults} == {*FAULTS, INTRUSION}
     assert len({(scenario.machines, scenario.partition) for scenario in scenarios}) == 8
     assert any(scenario.has_workers for scenario in scenarios)

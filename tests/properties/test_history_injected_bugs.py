@@ -14,6 +14,7 @@ from harness.histories.history import Partition
 from harness.histories.history_judge import judge
 from harness.histories.history_testbed import Scenario
 from harness.histories.simulated_histories import simulate
+from harness.suite.suites import first_in_ci
 from palaver.protocol.errors import ProtocolError
 from palaver.sharing.voting.majority import Majority
 from palaver.sharing.wire import LeaseVerdict
@@ -129,7 +130,7 @@ BUGS = {
 }
 
 
-@pytest.mark.parametrize("name", BUGS)
+@pytest.mark.parametrize("name", first_in_ci(3, BUGS))
 def test_the_judge_notices_each_removed_safeguard(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     bug = BUGS[name]
     monkeypatch.setattr(bug.target, bug.replacement)

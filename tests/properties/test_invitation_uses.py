@@ -8,13 +8,14 @@ import pytest
 
 from harness.simulation.nodes import Cluster, ClusterClient
 from harness.simulation.plane import Refusal
+from harness.suite.suites import seeds
 
 NODES = "abc"
 GUESTS = 6
 STEPS = 40
 
 
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", seeds(8, quick=3))
 def test_an_invitation_admits_exactly_its_allowed_number_of_guests_in_random_scenarios(seed: int) -> None:
     chance, cluster = random.Random(seed), Cluster(*NODES, seed=seed)
     host = cluster.enter_at("a", "olga", role="owner")

@@ -198,7 +198,7 @@ class History:
             assert person.audience == len(self.people) - len(room.dispatcher.listed)
 
 
-@pytest.mark.parametrize("seed", seeds(8, quick=2))
+@pytest.mark.parametrize("seed", seeds(8, quick=1))
 def test_audience_of_a_large_room_misses_no_message_while_nodes_fail(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:

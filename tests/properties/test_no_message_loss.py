@@ -131,12 +131,12 @@ def whoever_is_at_home_keeps_the_socket(seed: int) -> None:
     assert [each.sockets for each in world.people] == [1] * len(world.people)
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", seeds(4, quick=1))
 def test_clients_connected_to_a_stalled_node_keep_their_websockets(seed: int) -> None:
     whoever_is_at_home_keeps_the_socket(seed)
 
 
-@pytest.mark.parametrize(("seconds", "seed"), [(5.0, 1), (60.0, 0), (60.0, 1)])
+@pytest.mark.parametrize(("seconds", "seed"), [(5.0, 1), (60.0, 0), pytest.param(60.0, 1, marks=pytest.mark.soak)])
 def test_a_room_owner_node_that_recovers_from_a_stall_duplicates_no_message(seconds: float, seed: int) -> None:
     """Clients and other nodes sent their requests again to the next owner. The first ones still wait in its sockets."""
     world = NumberedSenders(seed, "abc")
@@ -149,7 +149,7 @@ def test_a_room_owner_node_that_recovers_from_a_stall_duplicates_no_message(seco
     assert world.repeated() == {}
 
 
-@pytest.mark.parametrize("seed", seeds(4, quick=2))
+@pytest.mark.parametrize("seed", seeds(4, quick=1))
 def test_a_client_heartbeat_during_a_room_failover_does_not_acknowledge_undelivered_messages(seed: int) -> None:
     world = NumberedSenders(seed, sends_heartbeats=True)
     for _ in range(3):
@@ -162,7 +162,7 @@ def test_a_client_heartbeat_during_a_room_failover_does_not_acknowledge_undelive
 @pytest.mark.parametrize(
     ("fault", "seed"),
     [
-        pytest.param(fault, seed, marks=pytest.mark.soak if seed >= often else ())
+        pytest.param(fault, seed, marks=pytest.mark.soak if seed else ())
         for fault, often in FAULTS.items()
         for seed in range(3 * often)
     ],
@@ -172,7 +172,7 @@ def test_node_and_network_faults_lose_no_message_or_session(fault: Fault, seed: 
     history(seed, fault, random.Random(seed).choice([*FAULTS]))
 
 
-@pytest.mark.parametrize("seed", seeds(12, quick=2))
+@pytest.mark.parametrize("seed", seeds(12, quick=1))
 def test_a_zone_failure_loses_no_message_or_session(seed: int) -> None:
     regional_history(seed)
 

@@ -80,6 +80,6 @@ def history(seed: int) -> None:
     assert not any(node.router.rooms.takeovers.releases["parted"] for node in cluster.nodes.values()), "two owners"
 
 
-@pytest.mark.parametrize("seed", [*seeds(40, quick=8), 3104, 3134])  # the last two hand a room to a lost machine
+@pytest.mark.parametrize("seed", [*seeds(40, quick=3), 3104, 3134])  # the last two hand a room to a lost machine
 def test_racing_ownership_claims_leave_each_room_with_one_owner_node_and_its_state(seed: int) -> None:
     history(seed)

@@ -13,6 +13,7 @@ from harness.processes.settings import node_settings
 from harness.simulation.cycles import no_reference_cycles
 from harness.simulation.nodes import ClusterClient, MediaCluster, Node
 from harness.simulation.simulated_media import SimulatedMediaNode
+from harness.suite.suites import seeds
 from palaver.rooms.standings import RETURN_SECONDS
 from palaver.signaling.ports import MediaEventListener
 
@@ -157,7 +158,7 @@ def in_order(client: ClusterClient) -> None:
             assert each.get("error", {}).get("data", {}).get("reason") != "internal"
 
 
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", seeds(6, quick=1))
 def test_random_signaling_requests_are_all_answered_and_leak_no_state(
     seed: int, caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -18,6 +18,7 @@ Within a suite, `--schedule` selects the tests that can share a run of pytest:
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from pathlib import Path
 
 import pytest
@@ -70,9 +71,15 @@ def for_release(*values: object) -> list[object]:
     return [pytest.param(value, marks=pytest.mark.release) for value in values]
 
 
+def first_in_ci(count: int, values: Iterable[object]) -> list[object]:
+    """Return values as parameters, of which all but the first `count` belong to the soak suite."""
+    values = [*values]
+    return [*values[:count], *for_soak(*values[count:])]
+
+
 def seeds(count: int, *, quick: int, first: int = 0) -> list[object]:
     """Return `count` seeds as parameters. The first `quick` belong to the quick suite, and the others to the soak suite."""
-    return [*range(first, first + quick), *for_soak(*range(first + quick, first + count))]
+    return first_in_ci(quick, range(first, first + count))
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

@@ -112,6 +112,8 @@ def test_decisions_of_a_room_that_has_closed_on_one_side_reach_the_other() -> No
     assert consent_in(cluster) == "no"
 
 
+@pytest.mark.slow
+@pytest.mark.untimed
 @pytest.mark.parametrize("dying", ["loser", "winner"])
 def test_a_decision_survives_the_death_of_either_owner_at_any_moment_of_a_merge(dying: str) -> None:
     for step in range(6):

@@ -9,6 +9,7 @@ import pytest
 from harness.processes.settings import node_settings
 from harness.simulation import memory_links
 from harness.simulation.nodes import Cluster, WaitingClient
+from harness.suite.suites import first_in_ci
 
 
 def test_room_survives_a_handover_to_a_machine_that_has_just_failed() -> None:
@@ -95,7 +96,7 @@ def test_node_that_wakes_during_its_stop_loses_no_room_to_a_member_that_has_exit
 
 
 @pytest.mark.parametrize("is_holder_draining", [False, True])
-@pytest.mark.parametrize("names", [*map("".join, permutations("abc"))])
+@pytest.mark.parametrize("names", first_in_ci(2, map("".join, permutations("abc"))))
 def test_takeover_ignores_the_outdated_replica_of_a_successor_that_had_stalled(
     names: str, is_holder_draining: bool
 ) -> None:

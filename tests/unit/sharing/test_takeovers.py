@@ -10,6 +10,7 @@ from harness.histories.takeover import FAULTS, KNOWN, Takeover, drain
 from harness.simulation.nodes import ClusterClient, DelayedCluster, MediaCluster
 from harness.simulation.plane import SDP, Refusal
 from harness.simulation.relay_scenario import count_native_messages
+from harness.suite.suites import for_soak
 from palaver.features.livekit_data.feature import DataClients
 from palaver.protocol.methods.media_control import MuteTarget
 from palaver.rooms.rule_values import LOCK, RoomLock
@@ -258,7 +259,7 @@ REQUESTS: dict[str, tuple[str, dict[str, Any], str, str]] = {
 """Method, parameters, what its result has that is true, and the event that others are told of it."""
 
 
-@pytest.mark.parametrize("milliseconds", [0, 8, 16, 24, 32])
+@pytest.mark.parametrize("milliseconds", [0, 16, *for_soak(8, 24, 32)])
 @pytest.mark.parametrize("fault", KNOWN)
 @pytest.mark.parametrize("request_name", REQUESTS)
 def test_moderation_request_racing_a_room_takeover_succeeds_and_is_announced_once(

@@ -49,7 +49,9 @@ def restore(cluster: Cluster, backups: dict[str, dict[int, bytes]]) -> None:
         cluster.start(name)
 
 
-@pytest.mark.parametrize("forgotten", [20, 520], ids=["entries", "snapshot"])
+@pytest.mark.parametrize(
+    "forgotten", [20, pytest.param(520, marks=[pytest.mark.slow, pytest.mark.untimed])], ids=["entries", "snapshot"]
+)
 def test_a_newer_disk_takes_the_history_of_the_restored_majority(forgotten: int) -> None:
     cluster = expecting(3)(*"abc")
     backups = {name: dict(cluster.votes[name]) for name in "ab"}
