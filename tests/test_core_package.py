@@ -151,8 +151,9 @@ class MemberProcess:
         return self.evaluate("sum(member.status == 'alive' for member in cluster.members())")
 
 
+@pytest.mark.soak  # clock_jumps.rs simulates the same, and test_records_with_wrong_clocks.py has real nodes
 @pytest.mark.timeout(BUILD_SECONDS)
-@pytest.mark.parametrize("release", [None, pytest.param(RELEASE_0_7, marks=pytest.mark.soak)])
+@pytest.mark.parametrize("release", [None, RELEASE_0_7])
 def test_a_wrong_clock_is_logged_and_its_member_returns_after_the_correction(
     python: Path, release: str | None, tmp_path: Path
 ) -> None:

@@ -18,7 +18,7 @@ from playwright.async_api import Page, WebSocket
 from yarl import URL
 
 from harness.browsers.browser import SMALL_CAMERA, Participant
-from harness.browsers.meeting_page import MODES, Meeting, join_url
+from harness.browsers.meeting_page import MODES, NODE_MODE_IN_CI, Meeting, join_url
 from harness.livekit.client import javascript_client
 from harness.livekit.scenarios import join
 from harness.processes.node import RunningNode
@@ -144,7 +144,7 @@ async def count_during(seconds: float, *sides: Traffic) -> list[Counter[str]]:
     return [side.counts() - start for side, start in zip(sides, before, strict=True)]
 
 
-@MODES
+@NODE_MODE_IN_CI
 async def test_generated_calls_join_negotiate_and_leave_as_pages_do(meeting: Meeting, mode: Mode) -> None:
     node = await meeting.node(media={"engine": "native"})
     async with generated_call(node, call=mode) as generated:

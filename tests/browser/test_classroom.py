@@ -43,6 +43,7 @@ async def wait_for_sound_and_frames(page):
     await wait_until(has_grown, lambda: f"frames and audio energy: {samples[-1]}")
 
 
+@pytest.mark.soak  # integration/embedding/test_classroom.py runs the same application
 async def test_pupil_and_teacher_hear_and_see_each_other_and_only_the_teacher_sees_hands(meeting, tmp_path):
     async with classroom("uvicorn", tmp_path) as server:
         ada, teacher = [await enter(meeting, server, name) for name in ("ada", "teacher")]

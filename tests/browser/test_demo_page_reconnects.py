@@ -11,7 +11,6 @@ from harness.browsers.browser import (
     WebSocketProxy,
 )
 from harness.browsers.meeting_page import (
-    MODES,
     NODE_MODE_IN_CI,
     PUT_ELEMENT,
     ROOM,
@@ -45,7 +44,7 @@ FAILING = """{
 }"""
 
 
-@MODES
+@NODE_MODE_IN_CI
 async def test_a_failed_peer_connection_is_renegotiated(meeting: Meeting, mode: str) -> None:
     wire = WebSocketProxy()
     anna = await meeting.join("anna", mode)

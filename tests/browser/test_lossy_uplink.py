@@ -41,6 +41,7 @@ async def wait_for_fluent_video(call: RunningCall, sender: str) -> None:
     pytest.fail(f"{sender}: at most {longest_row} frames were decoded between two freezes")
 
 
+@pytest.mark.soak  # uplink.rs of palaver-sfu simulates these senders, and test_client_poor_uplink.py has a real one
 async def test_video_of_a_browser_and_of_encoders_stays_fluent_on_a_lossy_uplink() -> None:
     """The browser names its RTX stream in a source group, FFmpeg's key frames have 150 packets, and libdatachannel has no RTX."""
     async with AsyncExitStack() as stack:

@@ -70,6 +70,7 @@ async def says(person: Participant, *lines: str) -> set[str]:
     return said
 
 
+@pytest.mark.soak  # test_production_page.py and test_regions.py kill nodes during calls of browsers
 @pytest.mark.measured_gaps
 async def test_a_call_survives_killed_nodes_and_only_their_own_clients_reconnect(
     meeting: Meeting, tmp_path: Path
@@ -164,6 +165,7 @@ def successor(cluster: ProcessCluster) -> str | None:
     return owner.get(f"/v1/rooms/{ROOM}").get("successor")
 
 
+@pytest.mark.soak  # test_workers.py joins through every worker
 async def test_a_browser_joins_rooms_of_every_worker_process_through_their_shared_port(
     meeting: Meeting, tmp_path: Path
 ) -> None:

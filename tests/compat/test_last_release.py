@@ -130,6 +130,7 @@ def test_sample_of_the_last_release_passes(kind: str, pytestconfig: pytest.Confi
     assert_pass(pytestconfig, *SAMPLES[kind], PARALLEL_TESTS)
 
 
+@pytest.mark.soak  # test_production_page.py follows today's guide, and the sample has the release's deployments
 @pytest.mark.default_timeouts
 def test_production_guide_of_the_last_release_leads_to_a_working_cluster(pytestconfig: pytest.Config) -> None:
     assert_pass(pytestconfig, "package", [PRODUCTION_GUIDE], f"not ({LONG_TESTS})")

@@ -33,7 +33,8 @@ SLICES = {
         "the last release's tests of clusters and failures", _last_release("package-.*/(cluster|failures|workers)")
     ),
     "old-deployments": Slice(
-        "the last release's tests of deployments and commands", _last_release("package-.*/(deployment|cli|embedding)]")
+        "the last release's tests of deployments and commands",
+        _last_release("package-.*/(deployment|cli|embedding)]") + "|::test_production_guide_of_the_last_release",
     ),
     "old-programs": Slice("the last release's other tests", _last_release("package-")),
     "random-operations-1": Slice("random operations on the chart's pods", r"::test_random_operations_.*\[[0-8]]"),
@@ -56,6 +57,7 @@ SLICES = {
     "load-tests": Slice(
         "the other benchmarks, and the variants of `palaver bench`", "^benches/|" + _integration("bench")
     ),
+    "client-histories": Slice("further seeds of the shipped clients in simulation", _files("client_histories")),
     "simulations": Slice("further seeds of the simulations", "^tests/(unit|properties|compat)/"),
     "builds": Slice("builds of palaver-core from source, and upgrades of old data", r"^tests/(soak/|test_\w+\.py)"),
     "protocols": Slice("the remaining variants: doors, LiveKit, media, recordings and the admin API", ""),

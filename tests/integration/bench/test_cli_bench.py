@@ -20,6 +20,7 @@ from harness.processes.node import RunningNode, running_node
 from harness.processes.process import serving_process
 from harness.processes.settings import KEY_ID, SECRET
 from harness.services.tls import certificate
+from harness.suite.suites import for_soak
 from harness.suite.waiting import wait_until
 from palaver.bench.server_process import select_node
 from palaver.client import Client
@@ -125,7 +126,7 @@ async def test_bench_connects_over_tls_and_verifies_the_certificate(config: str,
     assert "certificate" in err and "with --ca" in err
 
 
-@pytest.mark.parametrize("names", [(), ("-addext", "subjectAltName=DNS:localhost")])
+@pytest.mark.parametrize("names", [(), *for_soak(("-addext", "subjectAltName=DNS:localhost"))])
 async def test_bench_accepts_a_self_signed_certificate_as_ca(
     names: tuple[str, ...], config: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -20,6 +20,7 @@ import pytest
 from harness.processes.command import clean_environ
 from harness.processes.process import DEBUG_BUILD, dev_node
 from harness.rtc.whip import ENCODER, PLAYER, ask
+from harness.suite.suites import for_soak
 from harness.suite.waiting import TIMEOUT_SECONDS
 from unit.gateway.raw_websocket import knock, request
 
@@ -74,7 +75,7 @@ def ended(process: subprocess.Popen[str]) -> tuple[int, str, str]:
     return process.returncode, out, err
 
 
-@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
+@pytest.mark.parametrize("number", [*for_soak(signal.SIGTERM), signal.SIGINT])
 def test_development_server_prints_its_addresses_and_stops_on_a_signal(start: Start, number: signal.Signals) -> None:
     process = start(*DEV, "--room", "lab")
     welcome = announced(process)

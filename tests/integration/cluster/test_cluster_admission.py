@@ -139,6 +139,7 @@ def test_node_that_missed_an_authority_key_rotation_reports_that_it_is_not_admit
     poll_until(lambda: "not signed by a key that this node trusts" in palaver(*doctor, code=1))
 
 
+@pytest.mark.soak  # test_cluster_reload.py admits a listed key and refuses a removed one
 def test_cluster_key_allowlist_admits_only_listed_nodes(tmp_path: Path, cluster: ProcessCluster) -> None:
     public = {}
     for name in "ab":

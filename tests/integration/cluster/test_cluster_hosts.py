@@ -56,7 +56,7 @@ def test_cluster_nodes_started_together_converge_without_false_failure_detection
     assert_no_false_failures(MembershipLog([]), cluster.alive)
 
 
-@pytest.mark.parametrize(("host", "share"), [(DEAF, 1.0), (HARD_OF_HEARING, 0.8)])
+@pytest.mark.parametrize(("host", "share"), [(DEAF, 1.0), pytest.param(HARD_OF_HEARING, 0.8, marks=pytest.mark.soak)])
 def test_node_with_inbound_packet_loss_does_not_get_healthy_members_marked_as_failed(
     cluster: HostCluster, host: int, share: float
 ) -> None:

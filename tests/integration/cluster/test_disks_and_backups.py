@@ -25,6 +25,7 @@ async def leader_first(operations: Operations) -> list[str]:
     return sorted(operations.names, key=lambda name: name != leader)
 
 
+@pytest.mark.soak  # test_voter_recovery.py and test_voter_operations.py simulate full disks and restores
 async def test_two_machines_outlast_a_full_disk_and_a_restore_of_their_only_voter(tmp_path: Path) -> None:
     async with operate(tmp_path, Layout(2, "refuse")) as operations:
         await operations.install(has_failing_disks=True)

@@ -19,6 +19,7 @@ from harness.networks.ports import free_port
 from harness.processes.settings import KEY_ID, SECRET
 from harness.services.proxies import HOSTS, PROXIES, ProxyAddresses, proxy
 from harness.services.tls import trusting
+from harness.suite.suites import first_in_ci
 from palaver.client.node_selector import with_room_hint
 from palaver.server import make_token
 
@@ -81,7 +82,7 @@ async def site(tmp_path: Path) -> AsyncIterator[Site]:
 
 @pytest.mark.usefixtures("programs")
 @pytest.mark.measured_gaps(seconds=1)  # a health check that is answered later moves the rooms of a node
-@pytest.mark.parametrize("name", PROXIES)
+@pytest.mark.parametrize("name", first_in_ci(2, PROXIES))
 async def test_proxy_keeps_a_room_at_one_node_and_spreads_rooms_and_audiences(
     name: str, site: Site, tmp_path: Path
 ) -> None:

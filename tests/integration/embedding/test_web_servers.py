@@ -26,7 +26,7 @@ from palaver.client import connect
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
 
 FRAMEWORKS = ("fastapi", "django", "litestar", "quart")
-IN_CI = {("daphne", "django"), ("hypercorn", "quart"), ("granian", "litestar")}
+IN_CI = {("daphne", "django"), ("granian", "litestar")}
 
 
 @asynccontextmanager

@@ -40,7 +40,9 @@ IN_LONG_CALL = {((MEDIA,), BLOCKED), ((HOME,), KILL)}
 """Cases that also occur in the call that outlasts its first token, which has to wait anyway."""
 ONE_OF_EACH_ROW = {(row.roles, row.failures[index % len(row.failures)]) for index, row in enumerate(ROWS)}
 """One case of each row. Rows with several failures contribute different ones."""
-IN_CI = ONE_OF_EACH_ROW - IN_LONG_CALL
+PARTS_OF_OTHER_CASES = {((OWNER,), POWER_LOSS), ((OWNER,), DRAIN)}
+"""Cases whose failure also strikes the owner in a case of CI, in which that node has further roles."""
+IN_CI = ONE_OF_EACH_ROW - IN_LONG_CALL - PARTS_OF_OTHER_CASES
 CASES = [
     pytest.param(
         roles,

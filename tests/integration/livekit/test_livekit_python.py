@@ -41,6 +41,7 @@ async def test_livekit_active_speaker_updates_carry_the_audio_levels_of_a_loud_a
             await receive(ann, "speakers_changed", has_levels)
 
 
+@pytest.mark.soak  # test_publisher_bitrate.py has the same offers from Chromium
 async def test_no_video_publisher_with_livekits_python_sdk_starves() -> None:
     """The SDK offers an SSRC for FlexFEC. Feedback to an arbitrary SSRC of the offer would starve every second publisher."""
     count = 16

@@ -35,6 +35,7 @@ from palaver.client import Event, connect
 from palaver.rtc.patterns import TestPicture
 
 
+@pytest.mark.soak  # test_media_across_nodes.py measures the video while it kills the owner, too
 @pytest.mark.measured_gaps
 @also_over_nats_for_soak
 async def test_killing_the_room_owner_node_causes_no_video_loss_at_a_separate_media_node(

@@ -318,7 +318,10 @@ async def test_failed_mix_uploads_its_sources_and_the_operator_repeats_it_and_de
     assert keys_in(store, "friday/") + keys_in(store, "out/") == []
 
 
-@pytest.mark.parametrize(("upload_sources", "sources"), [(True, ["alice.webm", "recording.json"]), (False, [])])
+@pytest.mark.parametrize(
+    ("upload_sources", "sources"),
+    [pytest.param(True, ["alice.webm", "recording.json"], marks=pytest.mark.soak), (False, [])],
+)
 async def test_upload_sources_decides_whether_the_bucket_gets_more_than_the_mix(
     store: ObjectStore, tmp_path: Path, upload_sources: bool, sources: list[str]
 ) -> None:

@@ -103,7 +103,7 @@ def short_delays(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(room_recorder, "SAVE_SECONDS", 0.5)
 
 
-@pytest.mark.parametrize("node", ["aiortc", "native"], indirect=True)
+@pytest.mark.parametrize("node", [*for_soak("aiortc"), "native"], indirect=True)
 @pytest.mark.measured_gaps(seconds=0.05)
 async def test_recording_contains_the_media_of_a_participant_unchanged(node: RunningNode, tmp_path: Path) -> None:
     async with participant(node, "alice") as alice, recorder(node, tmp_path / "call") as reports:

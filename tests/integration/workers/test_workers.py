@@ -285,6 +285,7 @@ async def test_global_ban_applies_at_all_workers_and_survives_a_restart(tmp_path
                 await joined(stack, node, room, "guest")
 
 
+@pytest.mark.soak  # the test above bans at all workers, and test_takeovers.py moderates across nodes
 async def test_room_kicks_and_bans_apply_at_all_worker_processes(tmp_path: Path) -> None:
     with serving_process(tmp_path, ADMIN_SETTINGS, "--workers", "2") as node:
         async with AsyncExitStack() as stack:
@@ -305,6 +306,7 @@ async def test_room_kicks_and_bans_apply_at_all_worker_processes(tmp_path: Path)
             await wait_until(lambda: all(each.state == "closed" for each in guests.values()), "out of all")
 
 
+@pytest.mark.soak  # test_livekit_room_lists.py lists the rooms of workers, and test_cluster_commands.py of nodes
 async def test_room_list_includes_the_rooms_of_all_workers(tmp_path: Path) -> None:
     with serving_process(tmp_path, ADMIN_SETTINGS, "--workers", "2") as node:
         async with AsyncExitStack() as stack:

@@ -67,9 +67,10 @@ class Backend:
         await wait_until(lambda: self.members == members, lambda: f"{members} in {self.members}")
 
 
+@pytest.mark.soak  # test_livekit_webhooks.py has the webhooks, and test_livekit_python.py the moderation
 @needs_npm
 @pytest.mark.skipif(chromium_path() is None, reason="needs Chromium: apt-get install chromium")
-@pytest.mark.parametrize("server", [python_server, pytest.param(rust_server, marks=pytest.mark.soak)])
+@pytest.mark.parametrize("server", [python_server, rust_server])
 async def test_stoat_voice_channel_keeps_its_member_list_and_moderation(server):
     backend = Backend()
     async with (

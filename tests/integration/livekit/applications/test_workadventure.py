@@ -30,6 +30,7 @@ SOURCES = {"canPublishSources": ["camera", "microphone", "screen_share", "screen
 CAMERA = {"videoCodec": "vp9", "simulcast": True, "backupCodec": {"codec": "vp8"}, "backupCodecPolicy": 1}
 
 
+@pytest.mark.soak  # test_livekit_meet.py records a call, and test_livekit_egress.py has images and webhooks
 @needs_npm
 @needs_store
 @pytest.mark.skipif(chromium_path() is None, reason="needs Chromium: apt-get install chromium")
