@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Set
+from itertools import islice
 from typing import Final, TypeVar
 
 from palaver.admin.cluster_client import ClusterAdminClient
-from palaver.admin.operation import Operation, OperationCall
+from palaver.admin.operation import Operation
 from palaver.admin.requests import AdminRequest, AdminResponse, decode_response
 from palaver.admin.rooms import ONLY_OPEN
-from palaver.admin.schemas import MAX_PAGE, NodeRef, RoomPage, RoomView
+from palaver.admin.schemas import NodeRef, RoomPage, RoomView
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.types import Params
 
@@ -18,65 +19,69 @@ T = TypeVar("T")
 
 MAX_LOOKUPS: Final = 100
 """Maximum number of rooms that are requested from their owners at once. More names are picked from the full list."""
+PAGE_ROOMS: Final = 400
+"""Number of rooms that a node describes in one turn of its event loop."""
+
+Rooms = dict[str, RoomView]
 
 
 class RoomNames(Params):
     names: list[str] = []
 
 
-class OpenRoomsApi:
-    """Internal operations that return all requested rooms, or fail with `unavailable`. Each room crosses one link, once."""
+def moving_rooms_operation(nodes: ClusterAdminClient | None) -> Operation:
+    return Operation("GET", "", "listMovingRooms", "List the rooms that are moving to or from this node.",
+                     lambda call: RoomNames(names=nodes.moving_rooms() if nodes else []), RoomNames)  # fmt: skip
+
+
+class OpenRoomLister:
+    """Source of complete lists of open rooms. Each room crosses one link, once, and each step handles only one page."""
 
     def __init__(
-        self, execute: Callable[[AdminRequest], Awaitable[AdminResponse]], nodes: ClusterAdminClient | None
+        self,
+        execute: Callable[[AdminRequest], Awaitable[AdminResponse]],
+        nodes: ClusterAdminClient | None = None,
+        why_unavailable: Callable[[], str | None] = lambda: None,
     ) -> None:
-        """`execute` runs an operation at this node, or at the owner of the operation's room."""
+        """`execute` runs an operation at this node, or at the owner of its room. `why_unavailable` is that of `AdminApi`."""
         self._execute = execute
         self._nodes = nodes
-        self.operations = (
-            Operation("GET", "", "listOpenRooms", "List the open rooms with these names, or all.",
-                      self._list, RoomPage, body=RoomNames),
-            Operation("GET", "", "listMovingRooms", "List the rooms that are moving to or from this node.",
-                      lambda call: RoomNames(names=nodes.moving_rooms() if nodes else []), RoomNames),
-        )  # fmt: skip
+        self._why_unavailable = why_unavailable
 
-    async def _list(self, call: OperationCall) -> RoomPage:
-        names = set(call.body.names)
-        views = await (self._look_up(names) if 0 < len(names) <= MAX_LOOKUPS else self._list_all())
-        views.sort(key=lambda view: (view.id, view.term))  # of two owners, the one with the greater term counts
-        rooms = {view.id: view for view in views if view.epoch and (not names or view.id in names)}
+    async def list_rooms(self, names: Set[str]) -> Iterator[RoomView]:
+        """Return the open rooms with these names, or all, sorted by name. Raise ProtocolError unavailable."""
+        if (reason := self._why_unavailable()) is not None:
+            raise ProtocolError("unavailable", reason)
+        rooms: Rooms = {}
+        await (self._look_up(names, rooms) if 0 < len(names) <= MAX_LOOKUPS else self._list_all(rooms))
         if self._nodes and names - rooms.keys() and (lost := self._nodes.nodes_with_unknown_rooms()):
             raise _incomplete_list(lost[0].name or lost[0].id)
-        return RoomPage([*rooms.values()])
+        return map(rooms.pop, sorted(rooms.keys() & names if names else rooms))  # frees the views one by one
 
-    async def _look_up(self, names: Collection[str]) -> list[RoomView]:
-        requests = [AdminRequest("getRoom", {"room": name}, {}) for name in names if name]
-        responses: list[AdminResponse] = []
-        for start in range(0, len(requests), MAX_LOOKUPS):
-            responses += await asyncio.gather(*map(self._execute, requests[start : start + MAX_LOOKUPS]))
-        return [_decode(response, RoomView, "a room's owner") for response in responses if response.status != 404]
+    async def _look_up(self, names: Iterable[str], rooms: Rooms) -> None:
+        requests = (AdminRequest("getRoom", {"room": name}, {}) for name in names if name)
+        while responses := await asyncio.gather(*map(self._execute, islice(requests, MAX_LOOKUPS))):
+            found = (response for response in responses if response.status != 404)
+            _add_open(rooms, (_decode(response, RoomView, "a room's owner") for response in found))
 
-    async def _list_all(self) -> list[RoomView]:
+    async def _list_all(self, rooms: Rooms) -> None:
         others = [] if self._nodes is None else self._nodes.other_nodes()
-        lists = await asyncio.gather(*map(self._list_node, [None, *others]))
-        views = [view for rooms, _ in lists for view in rooms if view.epoch]
+        moving = await asyncio.gather(*(self._list_node(node, rooms) for node in (None, *others)))
         # A room that changes its owner meanwhile may be in neither owner's pages.
-        missing = {name for _, moving in lists for name in moving} - {view.id for view in views}
-        return views + await self._look_up(missing)
+        await self._look_up({name for names in moving for name in names if name not in rooms}, rooms)
 
-    async def _list_node(self, node: NodeRef | None) -> tuple[list[RoomView], set[str]]:
-        """Return the rooms of a node (None: this one), and the names of the rooms that have moved there or away meanwhile."""
-        views: list[RoomView] = []
+    async def _list_node(self, node: NodeRef | None, rooms: Rooms) -> set[str]:
+        """Add the rooms of a node (None: this one). Return the names of the rooms that have moved there or away meanwhile."""
         moving = await self._moving_rooms(node)
         cursor: str | None = ""
         while cursor is not None:
-            query = {"limit": str(MAX_PAGE), "cursor": cursor, "cluster": "false"}
+            query = {"limit": str(PAGE_ROOMS), "cursor": cursor, "cluster": "false"}
             response = await self._ask(node, AdminRequest("listRooms", {}, query, door_arguments={ONLY_OPEN: "true"}))
             page = _decode(response, RoomPage, "this node" if node is None else node.name or node.id)
-            views += page.rooms
+            _add_open(rooms, page.rooms)
             moving |= await self._moving_rooms(node)
             cursor = page.cursor
-        return views, moving
+        return moving
 
     async def _moving_rooms(self, node: NodeRef | None) -> set[str]:
         reply = decode_response(await self._ask(node, AdminRequest("listMovingRooms", {}, {})), RoomNames)
@@ -89,6 +94,13 @@ class OpenRoomsApi:
         if (response := await self._nodes.ask_node(node.id, request.encode())) is None:
             raise _incomplete_list(node.name or node.id)
         return response
+
+
+def _add_open(rooms: Rooms, views: Iterable[RoomView]) -> None:
+    """Add the rooms that are open. Of two owners, the one with the greater term counts."""
+    for view in views:
+        if view.epoch and view.term >= rooms.get(view.id, view).term:
+            rooms[view.id] = view
 
 
 def _incomplete_list(source: str) -> ProtocolError:

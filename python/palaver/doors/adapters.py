@@ -14,6 +14,7 @@ import msgspec
 from aiohttp import web
 
 from palaver.admin import AdminResponse
+from palaver.admin.open_rooms import OpenRoomLister
 from palaver.admin.operation import Operation
 from palaver.admin.requests import AdminRequest
 from palaver.doors.entrance import Entrance, HttpEntrance, HttpError
@@ -59,6 +60,7 @@ class ProtocolAdapters:
         node: Callable[[], str],
         ask_node: Callable[[str, bytes], Awaitable[AdminResponse | None]] | None,
         administer: Callable[[AdminRequest], Awaitable[AdminResponse]],
+        open_rooms: OpenRoomLister,
         create_agent_token: Callable[..., str],
         engine_refusal: EngineRefusal = lambda clients: None,
         ask_owner: AskOwner | None = None,
@@ -95,7 +97,7 @@ class ProtocolAdapters:
             livekit = LiveKitAdapter(plane, admin)
             packets = DataPacketRouter(plane)
             rpc = ServerRpc(admin, plane, packets)
-            rooms = RoomService(admin, lambda: plane.auth.settings.rooms.remote_unmute)
+            rooms = RoomService(admin, open_rooms, lambda: plane.auth.settings.rooms.remote_unmute)
             stream_keys = ingresses = IngressStore(plane)
             egress = EgressService(admin, rooms)
             services = {

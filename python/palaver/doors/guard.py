@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
 from contextlib import contextmanager
 from functools import partial
 from http import HTTPStatus
@@ -46,6 +46,7 @@ _RETRYABLE: Final = (HTTPStatus.SERVICE_UNAVAILABLE, HTTPStatus.TOO_MANY_REQUEST
 
 A = TypeVar("A", bound="AdmittedRequest")
 R = TypeVar("R")
+T = TypeVar("T")
 
 
 class _Caller(NamedTuple):
@@ -253,6 +254,12 @@ class AdmittedRequest:
     async def wait_for_turn(self) -> None:
         """Let other clients run if the doors have used up their share of this turn. For loops over many items."""
         await self._guard.turns.wait()
+
+    async def in_turns(self, items: Iterable[T]) -> AsyncIterator[T]:
+        """Yield the items, and let other clients run whenever the doors have used up their share of a turn."""
+        for item in items:
+            await self.wait_for_turn()
+            yield item
 
     def release(self) -> None:
         """Stop counting the connection as an unfinished handshake. The gateway counts the client's InProcessClient instead."""

@@ -20,7 +20,7 @@ from palaver.admin import (
     RequestExecutor,
     RoomsApi,
 )
-from palaver.admin.open_rooms import OpenRoomsApi
+from palaver.admin.open_rooms import moving_rooms_operation
 from palaver.admin.relay_clients import RelayClientsApi
 from palaver.admin.room_state import RoomStateApi
 from palaver.features.recording.feature import Recordings
@@ -68,7 +68,7 @@ def create_admin(node: NodeParts) -> NodeAdminService:
         *finished.internal_operations,
         *finished.operations,
         *RoomStateApi(administration, nodes).operations,
-        *OpenRoomsApi(door_api.execute, nodes).operations,
+        moving_rooms_operation(nodes),
         room_api.send_operation,
         bans.count_operation,
     )

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, Final, Literal, cast
 from msgspec.structs import replace
 
 from palaver.admin import AdminApi
+from palaver.admin.open_rooms import OpenRoomLister
 from palaver.auth.tokens import mint_for_room
 from palaver.doors import ProtocolAdapters
 from palaver.doors.relay import RelayAccess, RelayDoors
@@ -351,6 +352,7 @@ class NodeComponents(NodeParts):
             node=lambda: "" if self.cluster is None else self.cluster.node_id,
             ask_node=nodes.ask_node if nodes else None,
             administer=door_api.execute,
+            open_rooms=OpenRoomLister(door_api.execute, nodes, lambda: door_api.why_unavailable()),
             create_agent_token=lambda identity, room, **grants: mint_for_room(
                 live.auth, identity, room, time.time(), agent=True, **grants
             ),

@@ -12,6 +12,7 @@ from livekit.protocol.room import SendDataRequest
 from harness.simulation.plane import Client, Stage
 from harness.simulation.slow_media import QuietMedia
 from palaver.admin import AdminApi
+from palaver.admin.open_rooms import OpenRoomLister
 from palaver.doors.livekit.data_packets import LOSSY, DataPacketRouter
 from palaver.doors.livekit.data_track_router import DATA_TRACK_LABEL
 from palaver.doors.livekit.reliable_data import RELIABLE
@@ -92,7 +93,8 @@ class Packets:
 
     async def send_as_server(self, **fields: Any) -> None:
         api = AdminApi(self.router.operations, self.stage.plane.sessions.deliver_all)
-        await RoomService(AdminApiClient(api.execute)).send_data(SendDataRequest(room="room", **fields), SERVER)
+        service = RoomService(AdminApiClient(api.execute), OpenRoomLister(api.execute))
+        await service.send_data(SendDataRequest(room="room", **fields), SERVER)
 
     def taken_over(self) -> Packets:
         """Return another node that has continued the room from its replica. No data channel has been reported there yet."""

@@ -3,27 +3,40 @@
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack
 from itertools import count, islice, product
 from pathlib import Path
 
+import aiohttp
 import pytest
+from google.protobuf import json_format
 from livekit.protocol.egress import ListEgressRequest
-from livekit.protocol.room import CreateRoomRequest, ListRoomsRequest, ListRoomsResponse
+from livekit.protocol.room import (
+    CreateRoomRequest,
+    ListParticipantsRequest,
+    ListParticipantsResponse,
+    ListRoomsRequest,
+    ListRoomsResponse,
+)
 
 from harness.clients.operator import ADMIN_SETTINGS, ADMIN_TOKEN, ask
 from harness.clients.raw_client import joined_client
 from harness.inputs.crowd import count_instructions
 from harness.livekit.server_api import call_api, server_token, two_nodes
+from harness.livekit.server_sdks import http_url
 from harness.processes.cluster import kill_together, open_room_at, process_cluster
-from harness.processes.node import RunningNode
+from harness.processes.node import RunningNode, running_node
 from harness.processes.process import serving_process
 from harness.suite.suites import for_soak
 from harness.suite.waiting import poll_until, wait_until
 from palaver.admin import open_rooms
 from palaver.admin.requests import AdminRequest, decode_response
 from palaver.admin.schemas import RoomPage
+from palaver.doors import guard
+from palaver.doors.livekit import room_service
+from palaver.net.turn_share import TurnShare
 from palaver.server import Admin
 from palaver.sharing import owner_requests
 
@@ -53,7 +66,7 @@ async def pair() -> AsyncIterator[Pair]:
 
 
 async def test_list_moves_only_the_requested_rooms_and_each_once(pair: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(open_rooms, "MAX_PAGE", 7)
+    monkeypatch.setattr(open_rooms, "PAGE_ROOMS", 7)
     sent = bytearray()
     pair.owner.owner_requests.answer_admin = lambda request, reply: pair.answer(
         request, lambda status, body: sent.extend(body) or reply(status, body)
@@ -63,6 +76,48 @@ async def test_list_moves_only_the_requested_rooms_and_each_once(pair: Pair, mon
     assert await pair.list_rooms() == pair.rooms
     assert sent.count(b'"id":"room-') == 1 + len(pair.rooms)
     assert await pair.list_rooms(*map(str, range(200)), pair.rooms[5]) == [pair.rooms[5]]
+
+
+@pytest.mark.parametrize(
+    ("method", "request_", "kind", "describe"),
+    [
+        ("ListRooms", ListRoomsRequest(), ListRoomsResponse, "describe_room"),
+        ("ListParticipants", ListParticipantsRequest(room="0"), ListParticipantsResponse, "describe_participant"),
+    ],
+)
+async def test_long_reply_is_built_and_converted_to_json_over_many_turns(
+    monkeypatch: pytest.MonkeyPatch, method: str, request_, kind, describe: str
+) -> None:
+    size, share, turn = 20, 4, 0
+    work: Counter[int] = Counter()
+
+    def counted(function):
+        return lambda *arguments, **options: work.update([turn]) or function(*arguments, **options)
+
+    monkeypatch.setattr(guard, "TurnShare", lambda: TurnShare(work.total, share))  # each item takes one unit of time
+    async with running_node(doors={"livekit": True}, media={"embedded": False}) as node, AsyncExitStack() as stack:
+        token = server_token(roomCreate=True, roomList=True, roomAdmin=True, room="0")
+        for name in map(str, range(size)):
+            await stack.enter_async_context(joined_client(node, name, name if method == "ListRooms" else "0"))
+        message = kind.FromString((await call_api(node, token, method, request_)).body)
+        expected = json_format.MessageToDict(
+            message, always_print_fields_with_no_presence=True, preserving_proto_field_name=True
+        )
+        monkeypatch.setattr(room_service, describe, counted(getattr(room_service, describe)))
+        monkeypatch.setattr(json_format, "MessageToDict", counted(json_format.MessageToDict))
+
+        async def call() -> object:
+            url, headers = f"{http_url(node)}/twirp/livekit.RoomService/{method}", {"Authorization": f"Bearer {token}"}
+            async with aiohttp.request("POST", url, json={"room": "0"}, headers=headers) as response:
+                return await response.json()
+
+        calling = asyncio.create_task(call())
+        while not calling.done():
+            turn += 1
+            await asyncio.sleep(0)
+        assert calling.result() == expected
+        assert work.total() > 2 * size
+        assert max(work.values()) <= 2 * share  # this test's turns may straddle two of the loop's
 
 
 async def test_page_is_full_although_one_node_has_more_than_its_share(pair: Pair) -> None:

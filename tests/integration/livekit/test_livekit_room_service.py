@@ -25,6 +25,7 @@ from harness.clients.raw_client import connected_client, joined_client
 from harness.livekit.server_api import call_api, server_token
 from harness.livekit.server_sdks import http_url
 from harness.processes.node import RunningNode, running_node
+from palaver.admin.open_rooms import OpenRoomLister
 from palaver.admin.requests import AdminRequest
 from palaver.doors.livekit.agent_dispatch import AgentDispatchService
 from palaver.doors.livekit.room_service import AdminApiClient, RoomService
@@ -235,8 +236,9 @@ async def test_livekit_create_room_refuses_unsupported_features(
 async def test_livekit_api_hides_and_refuses_the_room_names_reserved_for_agent_workers(node: RunningNode) -> None:
     name = "agents:bot"
     token = server_token(roomList=True, roomCreate=True, roomAdmin=True, room=name)
-    admin = AdminApiClient(node.node._parts.admin.door_api.execute)
-    methods = RoomService(admin).methods | AgentDispatchService(admin).methods
+    execute = node.node._parts.admin.door_api.execute
+    admin = AdminApiClient(execute)
+    methods = RoomService(admin, OpenRoomLister(execute)).methods | AgentDispatchService(admin).methods
     async with connected_client(node.url) as worker:
         await worker.call("join", room=name, token=node.token("worker", agent=True, hidden=True))
         assert await call_api(node, token, "ListRooms", methods.pop("ListRooms").request()) == ("ok", b"")

@@ -102,7 +102,7 @@ class EgressService:
             mixes = [mix for mix in mixes if not (request.active and mix.is_final)]
         else:
             mixes, cursor = await self._list(room, request.page_token.token, request.active)
-        response = api.ListEgressResponse(items=map(_info, mixes))
+        response = api.ListEgressResponse(items=[_info(mix) async for mix in http.in_turns(mixes)])
         if cursor is not None:
             response.next_page_token.token = cursor
         return response

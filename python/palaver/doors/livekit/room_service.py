@@ -6,7 +6,6 @@ token. The owner applies the rules for roles and ranks to the token's holder (ad
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, Final, TypeVar
 
@@ -18,10 +17,11 @@ from msgspec.structs import replace
 
 from palaver.admin import AdminResponse
 from palaver.admin.callers import demotions_of, is_person
+from palaver.admin.open_rooms import OpenRoomLister
 from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.requests import AdminRequest
 from palaver.admin.rooms import FOR_LIVEKIT
-from palaver.admin.schemas import MAX_PAGE, ParticipantPage, ParticipantView, RoomPage, RoomView
+from palaver.admin.schemas import MAX_PAGE, ParticipantPage, ParticipantView, RoomView
 from palaver.doors.guard import AdmittedRequest
 from palaver.doors.livekit.data_packets import DEFAULT_TOPIC, MAX_SERVER_DATA, data_of
 from palaver.doors.livekit.data_track_router import describe_data_tracks
@@ -31,6 +31,7 @@ from palaver.doors.livekit.track import MIME_TYPES, SOURCES, Track
 from palaver.doors.livekit.twirp import Method, TwirpError
 from palaver.doors.requests import claims_of, error_of
 from palaver.features.agents.jobs import MAX_JOBS, ROOM_AGENT
+from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.producer import ProducerInfo
 from palaver.protocol.types import LIVEKIT_METADATA
 from palaver.rooms.reserved import REGISTRY
@@ -131,15 +132,18 @@ class AdminTokenVerifier:
 
 
 class RoomService:
-    def __init__(self, admin: AdminApiClient, has_remote_unmute: Callable[[], bool] = lambda: False) -> None:
+    def __init__(
+        self, admin: AdminApiClient, open_rooms: OpenRoomLister, has_remote_unmute: Callable[[], bool] = lambda: False
+    ) -> None:
         self._call = admin.call
+        self._open_rooms = open_rooms
         self._has_remote_unmute = has_remote_unmute
         self.methods = {
             "CreateRoom": Method(api.CreateRoomRequest, self.create_room),
-            "ListRooms": Method(api.ListRoomsRequest, self.list_rooms),
+            "ListRooms": Method(api.ListRoomsRequest, self.list_rooms, needs_http=True),
             "DeleteRoom": Method(api.DeleteRoomRequest, self.delete_room),
             "UpdateRoomMetadata": Method(api.UpdateRoomMetadataRequest, self.update_room_metadata),
-            "ListParticipants": Method(api.ListParticipantsRequest, self.list_participants),
+            "ListParticipants": Method(api.ListParticipantsRequest, self.list_participants, needs_http=True),
             "GetParticipant": Method(api.RoomParticipantIdentity, self.get_participant),
             "RemoveParticipant": Method(api.RoomParticipantIdentity, self.remove_participant),
             "UpdateParticipant": Method(api.UpdateParticipantRequest, self.update_participant),
@@ -173,13 +177,18 @@ class RoomService:
                 await self._call("requestAgent", room=request.name, body=job, caller=caller)
         return describe_room(view)
 
-    async def list_rooms(self, request: api.ListRoomsRequest, claims: Claims) -> api.ListRoomsResponse:
+    async def list_rooms(
+        self, request: api.ListRoomsRequest, claims: Claims, http: AdmittedRequest
+    ) -> api.ListRoomsResponse:
         _require(claims.grants.room_list, "roomList")
-        page = await self._call("listOpenRooms", RoomPage, body={"names": [*request.names]})
-        rooms, response = [room for room in page.rooms if not room.id.startswith(REGISTRY)], api.ListRoomsResponse()
-        for start in range(0, len(rooms), MAX_PAGE):
-            response.rooms.extend(map(describe_room, rooms[start : start + MAX_PAGE]))
-            await asyncio.sleep(0)
+        try:
+            views = await self._open_rooms.list_rooms({*request.names})
+        except ProtocolError as error:
+            raise TwirpError("unavailable", str(error)) from None
+        response = api.ListRoomsResponse()
+        async for view in http.in_turns(views):
+            if not view.id.startswith(REGISTRY):
+                response.rooms.append(describe_room(view))
         return response
 
     async def delete_room(self, request: api.DeleteRoomRequest, claims: Claims) -> api.DeleteRoomResponse:
@@ -196,22 +205,24 @@ class RoomService:
     # --- participants ---
 
     async def list_participants(
-        self, request: api.ListParticipantsRequest, claims: Claims
+        self, request: api.ListParticipantsRequest, claims: Claims, http: AdmittedRequest
     ) -> api.ListParticipantsResponse:
         """Return all participants, or an empty list if the room is not open, as LiveKit's server does."""
         require_admin(claims, request.room)
-        participants: list[ParticipantView] = []
+        response = api.ListParticipantsResponse()
         cursor: str | None = ""
         try:
             while cursor is not None:
                 query = {"limit": str(MAX_PAGE), "cursor": cursor}
                 page = await self._list(request.room, query)
-                participants += [view for view in page.participants if _may_see(claims, view)]
+                async for view in http.in_turns(page.participants):
+                    if _may_see(claims, view):
+                        response.participants.append(describe_participant(view))
                 cursor = page.cursor
         except TwirpError as error:
             if error.code != "not_found":
                 raise
-        return api.ListParticipantsResponse(participants=map(describe_participant, participants))
+        return response
 
     async def get_participant(self, request: api.RoomParticipantIdentity, claims: Claims) -> ParticipantInfo:
         require_admin(claims, request.room)

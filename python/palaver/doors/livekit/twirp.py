@@ -6,7 +6,7 @@ See https://twitchtv.github.io/twirp/docs/spec_v7.html.
 from __future__ import annotations
 
 import logging
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from http import HTTPStatus
 from typing import Final, NamedTuple
@@ -123,10 +123,7 @@ class TwirpServer:
             return _error_response(error.code, str(error))
         _log_call(request, name, "ok")
         if is_json:
-            text = json_format.MessageToJson(
-                response, preserving_proto_field_name=True, always_print_fields_with_no_presence=True
-            )
-            return web.Response(body=text.encode(), content_type=JSON, headers=CORS)
+            return web.Response(body=await _encode_json(response, request), content_type=JSON, headers=CORS)
         return web.Response(body=response.SerializeToString(), content_type=PROTOBUF, headers=CORS)
 
     def _method_of(self, request: web.Request) -> tuple[str, Method]:
@@ -143,6 +140,21 @@ class TwirpServer:
         if method is None:
             raise TwirpError("unimplemented", f"this node does not support {service}.{name}")
         return name, method
+
+
+async def _encode_json(response: Message, request: AdmittedHttpRequest) -> bytes:
+    """Return the JSON form of a response, and remove its lists of messages, which are converted over several turns."""
+    to_dict = partial(
+        json_format.MessageToDict, preserving_proto_field_name=True, always_print_fields_with_no_presence=True
+    )
+    lists: dict[str, list[msgspec.Raw]] = {}
+    for field, items in response.ListFields():
+        if field.message_type is not None and isinstance(items, Sequence):
+            lists[field.name] = [
+                msgspec.Raw(msgspec.json.encode(to_dict(item))) async for item in request.in_turns(items)
+            ]
+            response.ClearField(field.name)
+    return msgspec.json.encode(to_dict(response) | lists)
 
 
 async def _answer_preflight(request: AdmittedHttpRequest) -> web.Response:
