@@ -51,6 +51,8 @@ POLL_SECONDS: Final = 0.005
 UPGRADE_POLL_SECONDS: Final = 0.1
 TRANSLATION_SHARE_SECONDS: Final = 0.025
 """Time of each turn of the event loop in which this node translates SDP for other media nodes, in seconds."""
+HANDOVER_SHARE_SECONDS: Final = 0.025
+"""Time of each turn of the event loop in which a drain hands over the rooms that are due, in seconds."""
 LIVING: Final = ("alive", "suspect")
 """Statuses of the members with which a node expects a link."""
 
@@ -261,10 +263,14 @@ class RoomRouterDriver:
         )
 
     async def hand_over(self, seconds: float) -> bool:
-        """Move the rooms of this node to others, spread over some time. Return whether any room was moved."""
+        """Move the rooms of this node to others, spread over `seconds`. Return whether any room was moved.
+
+        Each room is due at a fixed time, so a busy node, whose turns are long, moves several rooms in each turn.
+        """
         rooms = [*self.router.rooms.open_rooms] if self.has_started else []
-        moved = 0
-        for room in rooms:
+        share, began, moved = TurnShare(time.perf_counter, HANDOVER_SHARE_SECONDS), time.monotonic(), 0
+        for number, room in enumerate(rooms, 1):
+            await share.wait()
             while self.router.replica_sender.is_transferring(room):  # `hand_over` would send the rest in one turn
                 ended: asyncio.Future[None] = asyncio.Future()
                 self.router.replica_sender.after_transfer(room, partial(resolve_future, ended, None))
@@ -272,7 +278,8 @@ class RoomRouterDriver:
             while not self.router.may_read():  # noqa: ASYNC110  # after a stall, links may have ended unnoticed
                 await asyncio.sleep(POLL_SECONDS)
             moved += self.router.rooms.hand_over(room)
-            await asyncio.sleep(seconds / len(rooms))
+            if (ahead := began + seconds * number / len(rooms) - time.monotonic()) > 0:
+                await asyncio.sleep(ahead)
         return moved > 0
 
     async def finish_handovers(self) -> None:

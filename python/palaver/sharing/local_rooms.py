@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import partial
+from itertools import islice
 from typing import Final
 
 from msgspec.structs import replace
@@ -41,7 +42,7 @@ REPLICATION_DELAY_SECONDS: Final = 0.25
 """Delay before a room that was taken over after a failure is replicated, in seconds, so that its participants get their replies
 first."""
 ROOMS_PER_TICK: Final = 50
-"""Number of rooms that `give_up_rooms` moves in one call, so that the event loop does not stall."""
+"""Number of rooms that `give_up_rooms` and `finish_handovers` move in one step, so that the event loop does not stall."""
 
 PROBE_SECONDS: Final = 2.0
 """Maximum time that a stopping node waits until all members know of its drain, in seconds."""
@@ -247,9 +248,10 @@ class LocalRooms:
             is_expecting = waited < PROBE_SECONDS and (self.roster.has_pending_probes or self.orphans.is_searching)
             if may_read() and not is_expecting:
                 sending = {*filter(self.replica_sender.is_transferring, self.open_rooms)}
-                for room in [room for room in self.open_rooms if room not in sending]:
-                    self.hand_over(room)
-                if not (sending or self.orphans.has_unconfirmed_handover or self.partition_merger.is_sending):
+                moved = filter(self.hand_over, (room for room in self.open_rooms if room not in sending))
+                if len([*islice(moved, ROOMS_PER_TICK)]) == ROOMS_PER_TICK:
+                    waited = min(waited, PROBE_SECONDS)  # the last batch needs the full time for its acknowledgements
+                elif not (sending or self.orphans.has_unconfirmed_handover or self.partition_merger.is_sending):
                     return
             if waited >= PROBE_SECONDS + link_timeout + FIND_TIMEOUT_SECONDS:
                 return

@@ -3,16 +3,23 @@
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
+from itertools import count, islice
+from types import SimpleNamespace
 
 import pytest
 from aiohttp import WSMsgType
 
 from harness.clients.raw_client import RawClient, connected_client, joined_client
+from harness.livekit.server_api import two_nodes
 from harness.processes.node import RunningNode, running_node
-from harness.suite.waiting import TIMEOUT_SECONDS
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
+from palaver.admin.requests import AdminRequest
+from palaver.node import cluster_rooms
 from palaver.protocol.errors import ProtocolError
+from palaver.sharing import local_rooms
 from unit.gateway.raw_websocket import ask, request
 
 pytestmark = pytest.mark.uvloop
@@ -115,3 +122,31 @@ async def test_node_shutdown_follows_the_deadline_of_a_later_drain_request_and_c
         node.node.begin_drain(0.0)
         assert await goodbye(here[2]) == (4001, "the node shuts down")
         await running
+
+
+@pytest.mark.parametrize("is_last_step", [False, True])
+async def test_busy_node_hands_over_a_bounded_batch_of_rooms_in_each_turn(
+    monkeypatch: pytest.MonkeyPatch, is_last_step: bool
+) -> None:
+    size, batch, turn = 40, 5, 0
+    moved: Counter[int] = Counter()
+    async with two_nodes() as (stopping, staying):
+        driver = stopping.node.rooms
+        for name in islice(filter(driver.router.ownership.is_first, map(str, count())), size):
+            opening = AdminRequest("openRoom", {"room": name}, {}, b'{"waitS": 600}')
+            assert (await stopping.node.admin_service.door_api.execute(opening)).status == 200
+        hand_over = driver.router.rooms.hand_over
+        monkeypatch.setattr(driver.router.rooms, "hand_over", lambda room: moved.update([turn]) or hand_over(room))
+        # Each turn takes a second, and each handover one unit of the turn's share.
+        monkeypatch.setattr(cluster_rooms, "time", SimpleNamespace(monotonic=lambda: turn, perf_counter=moved.total))
+        monkeypatch.setattr(cluster_rooms, "HANDOVER_SHARE_SECONDS", batch)
+        monkeypatch.setattr(local_rooms, "ROOMS_PER_TICK", batch)
+        driver.set_draining(True)
+        moving = asyncio.create_task(driver.finish_handovers() if is_last_step else driver.hand_over(0.001))
+        while not moving.done():
+            turn += 1
+            await asyncio.sleep(0)
+        monkeypatch.undo()
+        assert max(moved.values()) == batch
+        assert len(moved) <= 1 + size // batch
+        await wait_until(lambda: len(staying.node.plane.sessions.rooms) == size)
