@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections import deque
+import zlib
 from collections.abc import Mapping, Sequence
 from hashlib import blake2b
 from typing import TYPE_CHECKING, Any, Final, Literal, TypeVar
@@ -118,44 +118,87 @@ STATS_SECONDS: Final = 300.0
 STATS_BYTES: Final = 128 * 1024
 """Maximum size of the stored WebRTC statistics per producer or consumer, in bytes. Sufficient for five minutes with one sample of
 430 bytes per second."""
-SAMPLE_BYTES: Final = 120
-"""Memory overhead of one stored statistics sample, in bytes (CPython 3.11: the bytes object, timestamp and tuple)."""
+MIN_SAMPLE_BYTES: Final = 32
+"""Size that a smaller sample counts as, in bytes, which bounds the number of samples in a reply."""
+STATS_BLOCK_BYTES: Final = 8192
+"""Size from which the latest samples of a producer or consumer are compressed together, in bytes."""
+BLOCK_OVERHEAD_BYTES: Final = 160
+"""Memory of a compressed block beyond its content, in bytes."""
 MAX_STATS_RINGS: Final = 64
 """Maximum number of producers and consumers with statistics per participant. The oldest are dropped first."""
 
 StatsSubject = tuple[Literal["producer", "consumer"], str]
 
 
-class StatsRing:
-    """Ring buffer with the WebRTC statistics of one producer or consumer from the last five minutes, as encoded JSON."""
+class _StatsBlock(Struct, frozen=True, gc=False):
+    lines: bytes
+    """Compressed lines, each with a time and a sample."""
+    sample_bytes: int
+    ended_at: float
 
-    __slots__ = ("_bytes", "_samples")
+
+class StatsRing:
+    """Ring buffer with the WebRTC statistics of one producer or consumer from the last five minutes.
+
+    Samples repeat their field names, so they are compressed in blocks. Only `read` applies the limits to single samples.
+    """
+
+    __slots__ = ("_blocks", "_closed_bytes", "_ended_at", "_open", "_open_bytes", "memory_bytes")
 
     def __init__(self) -> None:
-        self._samples: deque[tuple[float, bytes]] = deque()
-        self._bytes = 0
-
-    @property
-    def memory_bytes(self) -> int:
-        return self._bytes + SAMPLE_BYTES * len(self._samples)
+        self._blocks: list[_StatsBlock] = []
+        self._open = bytearray()
+        """Lines that do not fill a block yet."""
+        self._closed_bytes = self._open_bytes = 0
+        """Size as JSON of the samples in `_blocks`, and of those in `_open`."""
+        self._ended_at = -math.inf
+        self.memory_bytes = 0
 
     def add(self, samples: list[dict[str, Any]], now: float) -> None:
-        for sample in samples:
-            encoded = msgspec.json.encode(sample)
-            self._samples.append((now, encoded))
-            self._bytes += len(encoded)
-        while self._bytes > STATS_BYTES:
+        self._ended_at = now
+        for encoded in map(msgspec.json.encode, samples):
+            line = b"%a %b\n" % (now, encoded)
+            self._open += line
+            self._open_bytes += max(len(encoded), MIN_SAMPLE_BYTES)
+            self.memory_bytes += len(line)
+            if len(self._open) >= STATS_BLOCK_BYTES:
+                self._close_block()
+        while self._blocks and self._closed_bytes + self._open_bytes - self._blocks[0].sample_bytes >= STATS_BYTES:
             self.drop_oldest()
 
-    def read(self) -> list[dict[str, Any]]:
-        return [msgspec.json.decode(encoded) for _, encoded in self._samples]
+    def _close_block(self) -> None:
+        block = _StatsBlock(zlib.compress(self._open, 1), self._open_bytes, self._ended_at)
+        self._blocks.append(block)
+        self._closed_bytes += block.sample_bytes
+        self.memory_bytes += len(block.lines) + BLOCK_OVERHEAD_BYTES - len(self._open)
+        self._open, self._open_bytes = bytearray(), 0
+
+    def read(self, cutoff: float) -> list[dict[str, Any]]:
+        """Return the latest samples since `cutoff` that fit into STATS_BYTES, oldest first."""
+        lines = b"".join([*(zlib.decompress(block.lines) for block in self._blocks), self._open]).splitlines()
+        samples, size = [], 0
+        for line in reversed(lines):
+            time, _, encoded = line.partition(b" ")
+            if (size := size + max(len(encoded), MIN_SAMPLE_BYTES)) > STATS_BYTES or float(time) < cutoff:
+                break
+            samples.append(msgspec.json.decode(encoded))
+        return samples[::-1]
 
     def drop_before(self, cutoff: float) -> None:
-        while self._samples and self._samples[0][0] < cutoff:
+        while self.memory_bytes and (self._blocks[0].ended_at if self._blocks else self._ended_at) < cutoff:
             self.drop_oldest()
 
     def drop_oldest(self) -> None:
-        self._bytes -= len(self._samples.popleft()[1])
+        """Drop the oldest block, or without one the oldest sample."""
+        if self._blocks:
+            block = self._blocks.pop(0)
+            self._closed_bytes -= block.sample_bytes
+            self.memory_bytes -= len(block.lines) + BLOCK_OVERHEAD_BYTES
+        else:
+            end = self._open.index(b"\n")
+            self._open_bytes -= max(end - self._open.index(b" ") - 1, MIN_SAMPLE_BYTES)
+            self.memory_bytes -= end + 1
+            del self._open[: end + 1]
 
 
 class ParticipantStats:
@@ -193,7 +236,7 @@ class ParticipantStats:
         if ring is None:
             return []
         ring.drop_before(now - STATS_SECONDS)
-        return ring.read()
+        return ring.read(now - STATS_SECONDS)
 
     def remove(self, id: str) -> None:
         """Drop the statistics of a closed producer or consumer."""

@@ -341,7 +341,7 @@ class LimitSettings(Struct, frozen=True, forbid_unknown_fields=True):
     ] = 20
     stats_bytes_per_peer: Annotated[
         Bytes,
-        "Memory for one participant's statistics. Five minutes at one sample a second take about 160 KiB per producer or "
+        "Memory for one participant's statistics. Five minutes at one sample a second take about 40 KiB per producer or "
         "consumer.",
     ] = 2 * 1024 * 1024
     candidates_per_second: Annotated[Count, "Sustained iceCandidate messages per connection."] = 1000

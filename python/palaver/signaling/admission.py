@@ -79,6 +79,14 @@ PINGS_PER_SECOND: Final = 2  # protocol § 5, debugPing
 SHED_AT: Final = {"audioLevel": 1, "videoStats": 1, "audioStats": 1, "traceEvent": 1, "networkQuality": 2}
 SHED_AFTER_MS: Final = 2000
 """Retry delay for requests that load shedding has refused, in ms: twice the averaging period of the event loop's lag."""
+STATISTICS_METHODS: Final = frozenset({"audioStats", "videoStats", "traceEvent"})
+"""Methods that can take megabytes for each participant, and that no call needs."""
+STATISTICS_MEMORY: Final = 0.75
+"""Used fraction of the memory from which STATISTICS_METHODS are refused. It is below the limit for new rooms, so that statistics
+keep nobody out, and far enough from the end for what arrives between two measurements."""
+SCARCE_BROADCAST_FACTOR: Final = 256
+"""Divisor of the byte rate limit for broadcasts while all joins wait for memory. Rooms keep events for up to two minutes, and
+the default becomes 1 KiB a second, which suffices for chat and moderation."""
 
 
 BROADCAST_METHODS: Final = frozenset(
@@ -106,7 +114,7 @@ UPKEEP_METHODS: Final = frozenset({"auth", "refreshToken", "heartbeat", "keepPee
 """Methods that, like a resume, only keep or end a session. No other anonymous client can make these requests fail."""
 ANONYMOUS_METHODS: Final = frozenset(METHODS) - {
     *("claim", "createInvitation", "startRecording"),  # write to disks; a guest would also escape the limits by address
-    *("audioStats", "videoStats", "traceEvent"),  # take megabytes for each participant
+    *STATISTICS_METHODS,
 }
 """Methods that anonymous clients may call. The methods of an application expect callers whom it knows."""
 LARGE_BYTES: Final = 4096
@@ -129,8 +137,8 @@ never wait for admission. The delays are long enough to keep the event loop full
 class LoadSheddingError(ProtocolError):
     """Error for a low-priority request that an overloaded node refuses. Such refusals do not count as errors of the client."""
 
-    def __init__(self) -> None:
-        super().__init__("rate_limited", "the node is overloaded; send statistics later", after_ms=SHED_AFTER_MS)
+    def __init__(self, state: str = "overloaded") -> None:
+        super().__init__("rate_limited", f"the node is {state}; send statistics later", after_ms=SHED_AFTER_MS)
 
 
 class _AdmissionRule(Struct, frozen=True):  # Reading a field takes half as long as with a NamedTuple.
@@ -204,6 +212,9 @@ class AdmissionController:
         self._logged_shedding = self._calm_updates = 0
         self.overload: tuple[OverloadCause, ...] = ()
         """Reasons why new rooms must wait right now, in the order of OVERLOAD_LIMITS."""
+        self._refuses_statistics = False
+        self.slows_broadcasts = False
+        """Whether SCARCE_BROADCAST_FACTOR applies. After a change, the caller must pass `rate_of_broadcasts` on again."""
         self.joins = JoinQueue()
         self._settings = settings
         self._addresses = RateLimitTable(len(RATE_CLASSES), settings.limits.remembered_callers)
@@ -222,6 +233,8 @@ class AdmissionController:
         self._rate_limits = [_rate_limit(limits, *rates[kind]) for kind in RATE_CLASSES]
         self._byte_seconds = 1 / limits.told_bytes_per_second
         self._burst_seconds = limits.told_burst_bytes * self._byte_seconds + 1e-9
+        if self.slows_broadcasts:
+            self._byte_seconds *= SCARCE_BROADCAST_FACTOR
         self._received = RateLimit((limits.received_bytes_per_second, limits.received_burst_bytes))
         self._addresses.idle = self._identities.idle = limits.remembered_callers
 
@@ -290,12 +303,17 @@ class AdmissionController:
             log.warning(SHEDDING[level], extra={"lag_seconds": round(seconds, 3)})
 
     def update_pressure(self, now: float, measured: Mapping[OverloadCause, float], *, is_saturated: bool) -> None:
-        """Decide which joins must wait, from measurements in the units of OVERLOAD_LIMITS. A missing one counts as 0."""
+        """Decide which joins wait and what may be stored, from measurements in the units of OVERLOAD_LIMITS (default: 0)."""
         self.overload = tuple(cause for cause, (limit, _) in OVERLOAD_LIMITS.items() if measured.get(cause, 0) >= limit)
         blocked: set[JoinKind] = {"new_room"} if self.overload else set()
         if any(measured[cause] >= OVERLOAD_LIMITS[cause][1] for cause in self.overload):
             blocked.add("open_room")
         self.joins.update(now, frozenset(blocked), is_saturated=is_saturated)
+        memory = measured.get("memory", 0)
+        self._refuses_statistics = memory >= STATISTICS_MEMORY
+        if self.slows_broadcasts != (memory >= OVERLOAD_LIMITS["memory"][1]):
+            self.slows_broadcasts = not self.slows_broadcasts
+            self.configure()
 
     def admit_join(self, message: Message, room: str, *, is_open: bool, needs_media: bool) -> Wait | None:
         """Admit a new participant, or return its wait if the node is busy. `is_open`: the room has participants."""
@@ -322,14 +340,20 @@ class AdmissionController:
             if state == "new":
                 raise ProtocolError("unauthenticated")
             raise ProtocolError("wrong_state", f"{message.method} is not possible in state {state}")
-        if rule.shed_at and self.shedding >= rule.shed_at:
-            self.refused[RATE_CLASSES[rule.rate], "shed"] += 1
-            raise LoadSheddingError
+        if rule.shed_at and (self.shedding or self._refuses_statistics):
+            self._shed(message.method, rule)
         if rule.need is not None:
             require_grant(message.session.claims, rule.need)
         if rule.is_broadcast and caller.identity is not None:
             self._charge_bytes(caller.identity.times, message.size, message.now)
         return True
+
+    def _shed(self, method: str, rule: _AdmissionRule) -> None:
+        """Raise LoadSheddingError if the lag of the event loop or a lack of memory rules out the method."""
+        lacks_memory = self._refuses_statistics and method in STATISTICS_METHODS
+        if lacks_memory or self.shedding >= rule.shed_at:
+            self.refused[RATE_CLASSES[rule.rate], "shed"] += 1
+            raise LoadSheddingError("short of memory" if lacks_memory else "overloaded")
 
     def admit_anonymous(self, message: Message, limits: AnonymousLimits) -> None:
         """Charge a request to the budget of an anonymous client's address. Raise ProtocolError rate_limited or forbidden."""
@@ -396,7 +420,8 @@ class AdmissionController:
             return
         wait = min(backlog, backlog + size * self._byte_seconds - self._burst_seconds)
         self.refused["told bytes", "identity"] += 1
-        raise _rate_limited(wait, "you broadcast more bytes than the rate limit allows")
+        cause = ", which is low because the node is short of memory" if self.slows_broadcasts else ""
+        raise _rate_limited(wait, f"you broadcast more bytes than the rate limit allows{cause}")
 
     def _refuse_request(self, meters: Mapping[str, RateLimitState], rate: int, now: float) -> NoReturn:
         """Raise ProtocolError rate_limited for the first exhausted rate limit: of the connection, its address or its identity."""

@@ -312,7 +312,10 @@ class SignalingPlane:
             "takeover": now - self._recovered_at,
             "media_threads": float(pressure.is_media_overloaded),
         }
+        rate = self.admission.rate_of_broadcasts
         self.admission.update_pressure(now, measured, is_saturated=pressure.is_saturated)
+        if rate != self.admission.rate_of_broadcasts:
+            self.messages.fast_paths.configure()
 
     def record_gateway_refusal(self, address: str, reason: str, message: str) -> None:
         """Record a client that the gateway has refused before its first request."""

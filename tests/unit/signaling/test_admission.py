@@ -14,6 +14,7 @@ from harness.suite.suites import for_soak
 from palaver.settings import LimitSettings
 from palaver.signaling.admission import CALM_UPDATES, RATE_CLASSES, SHED_AFTER_MS, SHEDDING
 from palaver.signaling.message import RateLimitTable
+from palaver.signaling.plane import NodePressure
 
 pytestmark = pytest.mark.untimed
 
@@ -246,6 +247,36 @@ def test_overload_sheds_statistics_first_then_quality_reports_and_never_signalin
     client = stage.enter("alice")
     stage.plane.admission.update_shedding(lag)
     assert shed(client) == methods
+
+
+def test_statistics_are_refused_for_lack_of_memory_before_any_join_waits(stage: Stage, alice: Client) -> None:
+    stage.plane.update_pressure(NodePressure(memory=0.8))
+    assert (shed(alice), stage.plane.admission.overload) == (set(FIRST), ())
+    with pytest.raises(Refusal, match="short of memory"):
+        alice.call("videoStats", producer="cam", samples=[{}])
+    stage.plane.update_pressure(NodePressure(memory=0.7))
+    assert shed(alice) == set()
+
+
+def test_node_without_memory_takes_chat_but_few_bytes_for_the_event_log(stage: Stage, alice: Client) -> None:
+    def accepted_bytes(memory: float, size: int) -> int:
+        """Return the bytes that the node accepts of ten messages a second, for five seconds."""
+        stage.plane.update_pressure(NodePressure(memory=memory))
+        accepted = 0
+        for _ in range(50):
+            try:
+                alice.call("sendMessage", topic="t", data="x" * size)
+                accepted += size
+            except Refusal as refusal:
+                assert refusal.reason == "rate_limited" and "short of memory" in str(refusal)
+            stage.advance(0.1)
+        return accepted
+
+    assert accepted_bytes(0.9, 2000) == 100_000
+    assert accepted_bytes(0.96, 5) == 250
+    assert accepted_bytes(0.96, 2000) <= 8000
+    stage.advance(2)
+    assert accepted_bytes(0.9, 2000) == 100_000
 
 
 def test_load_shedding_that_comes_and_goes_is_logged_once(stage: Stage, caplog: pytest.LogCaptureFixture) -> None:

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import random
+import tracemalloc
+
 import msgspec
 import pytest
 from hypothesis import given
@@ -11,7 +14,7 @@ from harness.processes.settings import node_settings
 from harness.simulation.plane import Client, Refusal, Stage
 from palaver.protocol.webhooks import WebhookQuality
 from palaver.rooms.observer import RoomChangeEvent
-from palaver.rooms.participant import STATS_BYTES, mean_opinion_score
+from palaver.rooms.participant import STATS_BYTES, STATS_SECONDS, ParticipantStats, mean_opinion_score
 from palaver.rooms.quality_history import MAX_INTERVALS, QualityHistory, QualitySample
 from palaver.signaling.ports import SfuTransportId
 
@@ -216,6 +219,38 @@ def test_five_minutes_of_typical_track_statistics_fit_in_a_participants_memory_b
         stage.advance(1)
     for what in measured:
         assert len(alice.call("videoStats", **what)["stats"]) == 300
+
+
+def test_five_minutes_of_track_statistics_take_a_third_of_their_size_as_json() -> None:
+    chance, stats, subject = random.Random(1), ParticipantStats(), ("producer", "cam")
+    counters = [
+        "bytesSent",
+        "packetsSent",
+        "framesEncoded",
+        "framesSent",
+        "qpSum",
+        "headerBytesSent",
+        "totalEncodeTime",
+        "nackCount",
+    ]
+    constants = {"id": "OT01V2881", "type": "outbound-rtp", "kind": "video", "codecId": "COT01_96", "active": True}
+    constants |= {"frameWidth": 1280, "frameHeight": 720, "qualityLimitationReason": "none", "transportId": "T01"}
+    samples = [
+        {**constants, "timestamp": 1.8e12 + 1000 * second + chance.random()}
+        | {name: 5**size * second + chance.randrange(5**size) for size, name in enumerate(reversed(counters))}
+        for second in range(400)
+    ]
+    tracemalloc.start()
+    try:
+        for second, sample in enumerate(samples):
+            stats.add(subject, [sample], float(second), budget=1 << 20)
+        used, _ = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    kept = stats.read(subject, 400.0)
+    assert kept == samples[-int(STATS_SECONDS) :]
+    assert used < len(msgspec.json.encode(kept)) / 3
+    assert stats.memory_bytes == pytest.approx(used, rel=0.2)
 
 
 @pytest.mark.parametrize("sample", [{}, {"a": 1}, {"filler": "x" * 250}, {f"k{n}": "x" * 250 for n in range(100)}])
