@@ -3,11 +3,12 @@
     make bench-people                                            # prints the table; --write puts it into docs/load-testing.md
     make bench-people ARGS="--earlier ../old/.venv/bin/python"   # in turns with the nodes and the client of 0.6
     make bench-people ARGS=--memory                              # the memory of a node two minutes after everybody has left
+    make bench-people ARGS=--resume                              # the time to resume after a killed worker; takes --earlier
     make bench-hold                                              # holds up to 100,000 for five minutes, then kills a worker
 
 The load is the scenario `calls` of `palaver bench`, over loopback, with TLS, the admin API and default replicas. Nodes share one
-core and clients have another, except with --hold, where all processes use all cores. Calls cannot pause, so the sides of a
-comparison take turns with new nodes.
+core and clients have another, except with --hold and --resume, where all processes use all cores. Calls cannot pause, so
+the sides of a comparison take turns with new nodes.
 """
 
 from __future__ import annotations
@@ -45,10 +46,10 @@ from benches.common.server import PEERS, SERVER_CORE
 from benches.media.media_doors import NATIVE
 from benches.overload.overload_lab import wait_until_linked
 from benches.program import WorkMissing
-from benches.rooms.call_load import CallLoad
+from benches.rooms.call_load import POLL_SECONDS, CallLoad
 from palaver.bench.call_script import HEARTBEAT_SECONDS, RECONNECT_SECONDS
 from palaver.bench.load_test import Buckets, LoadGeneratorReport
-from palaver.bench.results import latency_of
+from palaver.bench.results import LatencyDistribution, latency_of
 from palaver.bench.scenario import CallsStage
 from palaver.bench.server_process import ServerProcess
 
@@ -66,6 +67,11 @@ PROBE_SECONDS: Final = 3
 HOLD_SECONDS: Final = 300
 RECOVERY_SECONDS: Final = 3 * RECONNECT_SECONDS
 """Time from the kill until seats are counted. Longer than a node keeps the seat of an absent client."""
+RESUME_PEOPLE: Final = 4_000
+QUICK_RESUME_PEOPLE: Final = 80
+"""Number of people with which the killed worker almost certainly has a call."""
+RESUME_BARS: Final = 0.6, 0.3
+"""Bar and goal for the median time to resume after a kill, divided by that of 0.8."""
 EMPTY_SECONDS: Final = 120
 """Time from the last leave until --memory measures."""
 MEMORY_BARS: Final = 1.4, 1.2
@@ -297,6 +303,57 @@ def recovery_rows(people: int, reports: Sequence[LoadGeneratorReport]) -> Iterat
     yield Row("seats lost", f"{lost:,}", check=check_condition("0", lost == 0))
 
 
+class Recovery(NamedTuple):
+    """Outcome of one kill of a worker."""
+
+    pauses: LatencyDistribution
+    """Times from the end of a client's connection until its resume."""
+    lost_seats: int
+
+
+def measure_recovery(workload: Workload) -> Recovery:
+    """Fill a new node, kill its last worker, and wait for the clients. Raise WorkMissing if none of them resumes."""
+    with ExitStack() as stack:
+        server = CallNode(stack, workload, os.sched_getaffinity(0))
+        load = CallLoad(stack, server.node, workload.calls, POLL_SECONDS)
+        load.prepare(workload.calls.sessions)
+        load.join()
+        time.sleep(PROBE_SECONDS)
+        os.kill(server.worker_pids[-1], signal.SIGKILL)
+        deadline = time.monotonic() + RECOVERY_SECONDS
+        while time.monotonic() < deadline and not (load.count("closed") and load.count("ready") == load.people):
+            time.sleep(POLL_SECONDS)
+        reports = load.measure()
+        load.leave()
+    if (pauses := latency_of(sorted(bucket for generator in reports for bucket in generator.pauses))) is None:
+        raise WorkMissing(f"nobody has resumed: {losses_of(reports)}")
+    durations = describe_durations(generator.pauses for generator in reports)
+    print_progress(f"{workload.program}: resumed after {durations}; {losses_of(reports)}")
+    return Recovery(pauses, load.people - sum(generator.ready - generator.anew for generator in reports))
+
+
+def compare_recoveries(chosen: argparse.Namespace) -> Iterator[Row]:
+    """Kill a worker of this release and of the earlier one, in rounds of alternating order."""
+    calls = CallsStage(sessions=QUICK_RESUME_PEOPLE if chosen.quick else chosen.people or RESUME_PEOPLE)
+    own = Workload(calls, chosen.workers or 2)
+    sides = [own]
+    if chosen.earlier:
+        sides.append(own._replace(program=chosen.earlier.absolute().with_name("palaver")))
+    recoveries: list[list[Recovery]] = [[] for _ in sides]
+    for turn in range(1 if chosen.quick else chosen.rounds):
+        for workload, results in [*zip(sides, recoveries, strict=True)][:: -1 if turn % 2 else 1]:
+            results.append(measure_recovery(workload))
+    for label, field, bars in ("median", "p50", RESUME_BARS), ("p99", "p99", None):
+        ours, *earlier = ([getattr(recovery.pauses, field) / 1000 for recovery in side] for side in recoveries)
+        row = Row(f"time to resume, {label}; {calls.sessions:,} people, {own.workers} workers", f"{median(ours):.2f} s")
+        if earlier:
+            ratio, baseline = Ratio(ours, earlier[0]), f"earlier release: {median(earlier[0]):.2f} s"
+            row = row._replace(baseline=baseline, ratio=str(ratio), check=check_bars(ratio.value, bars))
+        yield row
+    lost = sum(recovery.lost_seats for recovery in recoveries[0])
+    yield Row("seats lost", f"{lost:,}", check=check_condition("0", lost == 0))
+
+
 def memory_after_peak(chosen: argparse.Namespace) -> Iterator[Row]:
     """Let people join and leave at nodes with and without workers, and compare their resident memory before and afterwards."""
     calls = CallsStage(sessions=8 if chosen.quick else chosen.people or PEOPLE)
@@ -338,20 +395,25 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument("--hold", type=int, metavar="PEOPLE", help="hold up to so many people, and then kill a worker")
     parser.add_argument("--workers", type=int, help=f"for --hold (one for {PEOPLE_PER_WORKER:,} people, at least 3)")
     parser.add_argument("--memory", action="store_true", help="measure the memory before and after a peak")
+    parser.add_argument("--resume", action="store_true", help=f"kill one of two workers with {RESUME_PEOPLE:,} people")
     chosen = parser.parse_args()
+    if chosen.resume and (chosen.hold or chosen.memory or chosen.write):
+        parser.error("--resume excludes --hold, --memory and --write")
     if chosen.memory and (chosen.hold or chosen.earlier or chosen.write):
         parser.error("--memory excludes --hold, --earlier and --write")
     if (chosen.hold or chosen.people or 0) % CallsStage().room_size:
         parser.error("the number of people must fill calls of four")
     if chosen.hold and (chosen.earlier or chosen.people):
         parser.error("--hold excludes --earlier and --people")
-    if chosen.workers is not None and (chosen.workers < 2 or not chosen.hold):
-        parser.error("--workers needs --hold, and at least two workers")
+    if chosen.workers is not None and (chosen.workers < 2 or not (chosen.hold or chosen.resume)):
+        parser.error("--workers needs --hold or --resume, and at least two workers")
     return chosen
 
 
 def main() -> int:
     chosen = parse_options()
+    if chosen.resume:
+        return report(Section("", describe_origin("bench-people ARGS=--resume"), [*compare_recoveries(chosen)]), chosen)
     if chosen.memory:
         return report(Section("", describe_origin("bench-people ARGS=--memory"), [*memory_after_peak(chosen)]), chosen)
     if not chosen.hold:

@@ -314,6 +314,13 @@ def test_benchmark_skips_a_competitor_that_cannot_be_installed_and_gives_the_rea
 
 
 @pytest.mark.soak
+def test_benchmark_of_resumes_compares_two_releases_after_a_worker_is_killed() -> None:
+    output = run_benchmark("benches.rooms.people", "--quick", "--resume", f"--earlier={sys.executable}")
+    assert "| seats lost | 0 |" in output
+    assert "earlier release: " in output
+
+
+@pytest.mark.soak
 def test_benchmark_of_held_people_counts_the_seats_after_a_worker_is_killed() -> None:
     output = run_benchmark("benches.rooms.people", "--quick", "--hold=200")
     assert "| seats lost | 0 |" in output
