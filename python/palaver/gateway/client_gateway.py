@@ -185,8 +185,16 @@ class ClientGateway:
         )
         self._receive = batch_receiver(handler)
         self._acceptor = Acceptor(
-            self._accepted, self._is_abandoned, lambda: self.table.is_write_blocked, self._accept_natively
+            self._accepted,
+            self._is_abandoned,
+            lambda: self.table.is_write_blocked,
+            self._accept_natively,
+            self._count_unfinished,
         )
+        self.expects_resumes: Callable[[], bool] = lambda: False
+        """Function that returns whether new connections must wait in the kernel until earlier ones have authenticated."""
+        self._resuming: list[WebSocketConnection] = []
+        """Connections that have opened while resumes were expected, and may not have authenticated yet."""
         self.intake = SocketIntake(self.table, self._open_kept)
         self._local_acceptor = Acceptor(self._accepted_locally)
         self._local_listener: socket.socket | None = None
@@ -529,6 +537,14 @@ class ClientGateway:
         """Return whether a client has closed its connection before the TLS handshake. A plain HTTP client may still read."""
         return self._tls is not None and has_peer_closed(client.fileno())
 
+    def _count_unfinished(self) -> int:
+        """Return the number of clients between their accept and their authentication, or 0 unless resumes are expected."""
+        if not self.expects_resumes():
+            self._resuming.clear()
+            return 0
+        self._resuming = [client for client in self._resuming if client.is_open and not client.authenticated]
+        return self.counters.half_open + len(self._resuming)
+
     def _accept_natively(self, listener: socket.socket, batch: AcceptBatch) -> tuple[int, bool] | None:
         """Let the intake accept connections, unless Python must see their sockets unread."""
         tls = self._current_tls()
@@ -558,4 +574,6 @@ class ClientGateway:
         PendingUpgrade(self.table, policy, self._connected, address[0]).open(client.detach(), None)
 
     def _connected(self, connection: WebSocketConnection) -> None:
+        if self.expects_resumes():
+            self._resuming.append(connection)
         self.table.report_start(connection)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import errno
 import logging
+import math
 import os
 import resource
 import socket
@@ -17,7 +18,7 @@ from palaver.net.listening import ANY_IPV4, Address, listen, listens_everywhere
 
 _log = logging.getLogger("palaver.gateway")
 
-BACKLOG: Final = 1024
+BACKLOG: Final = 4096
 """Maximum number of connections that wait in the kernel, enough for a storm of reconnects. Limited by net.core.somaxconn."""
 MAX_ACCEPTS_PER_TURN: Final = 64
 """Maximum number of connections accepted per iteration of the event loop, so that a burst does not delay existing clients."""
@@ -28,6 +29,12 @@ TURN_SECONDS: Final = 0.3
 """Length of an iteration of the event loop above which fewer connections are accepted, in seconds, so that heartbeats are still
 answered in time. About twice what an overloaded node spends on other work: connections that stay in the kernel's queue may be
 resumes, and their clients give up and return."""
+WINDOW_HANDSHAKES: Final = MAX_ACCEPTS_PER_TURN
+"""Initial size of a HandshakeWindow, and the step by which it widens. A smaller window would also slow down other bursts."""
+WINDOW_SECONDS: Final = 0.125
+"""Interval at which a HandshakeWindow widens, in seconds."""
+FULL_WINDOW_SECONDS: Final = 0.005
+"""Interval at which an acceptor checks a full HandshakeWindow, in seconds."""
 RESERVED_DESCRIPTORS: Final = 32
 """Number of file descriptors that clients cannot use: for the database, certificates, key sets, and the admin HTTP port."""
 RESERVED_FOR_FILES: Final = 16
@@ -107,6 +114,26 @@ class AcceptPace:
         return has_backlog
 
 
+class HandshakeWindow:
+    """Limit on the growth of the number of unfinished handshakes, so that the first clients of a burst finish first.
+
+    Without the limit, all clients pass each stage together, and nearly all finish last. Each finished handshake makes room for
+    another at once. The window widens while handshakes stay unfinished, so that distant or silent clients do not block it.
+    """
+
+    def __init__(self) -> None:
+        self._widens_at = -math.inf
+        self._fewest = 0
+        """Lowest number of unfinished handshakes since the window has last widened."""
+
+    def space(self, now: float, unfinished: int) -> int:
+        """Return how many connections may be accepted now."""
+        if now >= self._widens_at:
+            self._widens_at, self._fewest = now + WINDOW_SECONDS, unfinished
+        self._fewest = min(self._fewest, unfinished)
+        return self._fewest + WINDOW_HANDSHAKES - unfinished
+
+
 class Acceptor:
     """Listener at one or several addresses. Calls `on_accept(socket, address)` for each connection on the event loop.
 
@@ -124,12 +151,15 @@ class Acceptor:
         is_abandoned: Callable[[socket.socket], bool] = lambda client: False,
         needs_short_turns: Callable[[], bool] = lambda: False,
         accept_batch: BatchAcceptor = lambda listener, batch: None,
+        count_unfinished: Callable[[], int] = lambda: 0,
     ) -> None:
         """Create an acceptor. A connection that has waited is closed without a handshake if it `is_abandoned` by its client.
 
         While the process `needs_short_turns`, only MIN_ACCEPTS_PER_TURN connections are accepted in each iteration.
-        `on_accept` gets only the connections that `accept_batch` leaves.
+        `on_accept` gets only the connections that `accept_batch` leaves. `count_unfinished` returns the number of handshakes
+        that a HandshakeWindow must limit.
         """
+        self._count_unfinished = count_unfinished
         self._needs_short_turns = needs_short_turns
         self._accept_batch = accept_batch
         self._on_accept = on_accept
@@ -143,6 +173,7 @@ class Acceptor:
         self.pauses = 0
         """Number of times that accepting was paused."""
         self.pace = AcceptPace()
+        self._window = HandshakeWindow()
 
     @property
     def paused(self) -> bool:
@@ -217,6 +248,12 @@ class Acceptor:
         allowed = min(self.pace.begin_turn(began), self.max_accepts_per_turn)
         if self._needs_short_turns():
             allowed = MIN_ACCEPTS_PER_TURN
+        allowed = min(allowed, self._window.space(began, self._count_unfinished()))
+        if allowed <= 0:
+            self.pace.record_backlog(began)
+            self._ignore_listeners()
+            self._loop.call_later(FULL_WINDOW_SECONDS, self._watch_listeners)
+            return
         try:
             outcome = None if self._hosts else self._accept_batch(listener, (allowed, ceiling, self.pace.is_behind))
             accepted, is_empty = outcome or self._accept_each(listener, allowed, ceiling)
@@ -229,6 +266,16 @@ class Acceptor:
             self.pace.record_empty(accepted)
         else:
             self.pace.record_backlog(began)
+
+    def _watch_listeners(self) -> None:
+        """Watch all listeners again unless paused, in rotating order, because the first one may fill the HandshakeWindow."""
+        self._listeners = self._listeners[1:] + self._listeners[:1]
+        for listener in () if self.paused else self._listeners:
+            self._loop.add_reader(listener, self._accept, listener)
+
+    def _ignore_listeners(self) -> None:
+        for listener in self._listeners:
+            self._loop.remove_reader(listener)
 
     def _accept_each(self, listener: socket.socket, allowed: int, ceiling: int) -> tuple[int, bool]:
         """Pass connections to `on_accept`. Return and raise like a BatchAcceptor."""
@@ -268,8 +315,7 @@ class Acceptor:
         self.pauses += 1
         limit = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
         _log.warning("out of file descriptors: no connections are accepted until some are free", extra={"limit": limit})
-        for listener in self._listeners:
-            self._loop.remove_reader(listener)
+        self._ignore_listeners()
         self._retry_timer = self._loop.call_later(PAUSE_SECONDS, self._try_to_resume)
 
     def _try_to_resume(self) -> None:
@@ -277,8 +323,7 @@ class Acceptor:
             self._retry_timer = self._loop.call_later(PAUSE_SECONDS, self._try_to_resume)
             return
         self._retry_timer = None
-        for listener in self._listeners:
-            self._loop.add_reader(listener, self._accept, listener)
+        self._watch_listeners()
 
     def _has_free_descriptor(self) -> bool:
         try:

@@ -149,6 +149,7 @@ class RoomRouterDriver:
         self._announce_app(router.roster)
         self.forwarding.start(router, plane.messages)
         gateway.table.may_read, gateway.table.may_write = router.native_may_read, router.may_write
+        gateway.expects_resumes = router.roster.expects_resumes
         if self._worker_handoff is not None:
             gateway.intake.find_inbox = partial(self._worker_handoff.find_inbox, self._likely_owner)
             router.on_members = self._worker_handoff.set_members

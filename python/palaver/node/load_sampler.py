@@ -29,8 +29,6 @@ SATURATED_SECONDS: Final = 0.07
 """Interval of the timer from which the event loop counts as fully used, in seconds."""
 LATE_SECONDS: Final = 0.25
 """Interval of the timer from which the event loop counts as behind, in seconds."""
-RESUMING_SECONDS: Final = 30.0
-"""Time after the loss or drain of a member in which waiting connections are taken for resumes, in seconds."""
 MIN_DROPS_PER_SECOND: Final = 10
 """Rate of datagrams that the kernel drops from which the operator is told. Codecs conceal a few."""
 MAX_BACKGROUND_LOAD: Final = 0.5
@@ -129,7 +127,7 @@ def measure_pressure(
         statuses = roster.statuses.values()
         media = [status.is_media_overloaded for status in statuses if status.media_capacity]
         is_media_overloaded = bool(media) and all(media)
-        has_lost_node = roster.clock() < roster.disconnects_until + RESUMING_SECONDS
+        has_lost_node = roster.expects_resumes()
         does_member_delay = any(status.delays_resumes for status in statuses)
     return NodePressure(
         is_saturated=elapsed >= SATURATED_SECONDS,

@@ -28,6 +28,8 @@ meanwhile, because a member may already own them."""
 STALL_SECONDS: Final = SILENCE_SECONDS - HEARTBEAT_SECONDS
 """Length of a process stall after which other members may have closed their links and taken over this node's rooms, in
 seconds. The value follows the shortest possible `cluster.link_timeout_seconds`, because that of other members may differ."""
+RESUMING_SECONDS: Final = 30.0
+"""Time after the loss or drain of a member in which waiting connections are taken for resumes, in seconds."""
 DRAIN_SECONDS: Final = 30.0
 """Time for which a draining node is assumed to disconnect clients, in seconds. Nodes do not announce their deadlines."""
 LOST_URL_SECONDS: Final = 3600.0
@@ -313,6 +315,10 @@ class NodeRoster:
             if self._is_overdue and len(self._statuses) == 1:  # a new node has found its cluster late
                 self._start_timeout()
         self.report_change()
+
+    def expects_resumes(self) -> bool:
+        """Return whether new connections are likely to be the clients of a member that was lost or drains."""
+        return self.clock() < self.disconnects_until + RESUMING_SECONDS
 
     def unlinked(self, member: NodeIncarnation, has_ended: bool) -> None:
         self.disconnects_until = max(self.disconnects_until, self.clock())

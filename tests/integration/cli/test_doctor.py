@@ -313,4 +313,4 @@ def test_doctor_reports_insufficient_system_resources(scene: DoctorSetup) -> Non
     assert "100 files here, which is enough for 68 clients" in files
     assert "LimitNOFILE" in files
     assert "queues at most 128 new connections" in backlog
-    assert "sysctl -w net.core.somaxconn=1024" in backlog
+    assert "sysctl -w net.core.somaxconn=4096" in backlog

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 import socket
 from contextlib import ExitStack
 from itertools import groupby
@@ -10,6 +11,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from harness.suite.waiting import wait_until
 from palaver.net import acceptor
 from palaver.net.platform import has_peer_closed
 
@@ -58,3 +60,37 @@ async def test_fast_node_accepts_more_connections_in_each_turn(monkeypatch):
 async def test_connections_that_their_clients_have_given_up_while_waiting_get_no_handshake(monkeypatch):
     per_turn = await accept_burst(monkeypatch, 0.01, abandoned=150)
     assert sum(per_turn) == acceptor.FIRST_ACCEPTS_PER_TURN + BURST - 150
+
+
+def test_window_has_space_for_as_many_handshakes_as_have_finished():
+    window, size = acceptor.HandshakeWindow(), acceptor.WINDOW_HANDSHAKES
+    assert [window.space(0.0, unfinished) for unfinished in (0, size, size - 3, size)] == [size, 0, 3, 0]
+
+
+def test_window_widens_for_handshakes_that_stay_unfinished_and_narrows_when_they_end():
+    window, size, later = acceptor.HandshakeWindow(), acceptor.WINDOW_HANDSHAKES, acceptor.WINDOW_SECONDS
+    window.space(0.0, 0)
+    assert [window.space(later, unfinished) for unfinished in (size, 2 * size, 0, size)] == [size, 0, size, 0]
+
+
+@pytest.mark.uvloop
+async def test_listeners_take_turns_at_a_full_window(monkeypatch):
+    monkeypatch.setattr(acceptor, "WINDOW_HANDSHAKES", 1)
+    monkeypatch.setattr(acceptor, "WINDOW_SECONDS", math.inf)
+    monkeypatch.setattr(acceptor, "FULL_WINDOW_SECONDS", 0.0)
+    ports, unfinished = [], []
+
+    def on_accept(client, address):
+        ports.append(client.getsockname()[1])
+        client.close()
+        unfinished.append(address)
+        asyncio.get_running_loop().call_soon(unfinished.pop)  # each turn has space for one
+
+    listener = acceptor.Acceptor(on_accept, count_unfinished=lambda: len(unfinished))
+    addresses = [await listener.listen("127.0.0.1", 0) for _ in range(2)]
+    with ExitStack() as stack:
+        stack.callback(listener.close)
+        for address in addresses * BURST:
+            stack.enter_context(socket.create_connection(address))
+        await wait_until(lambda: len(ports) >= BURST)
+    assert ports[:BURST].count(ports[0]) == pytest.approx(BURST / 2, rel=0.2)
