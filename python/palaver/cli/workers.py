@@ -11,6 +11,7 @@ import ipaddress
 import json
 import logging
 import os
+import select
 import signal
 import socket
 import sys
@@ -48,6 +49,10 @@ MIN_RESTART_SECONDS: Final = 0.5
 """Initial delay before a crashed worker is restarted, in seconds. Doubles with each crash until a worker runs stably."""
 MAX_RESTART_SECONDS: Final = 30.0
 STABLE_SECONDS: Final = 60.0
+MAX_POSTPONED_SECONDS: Final = 3.0
+"""Longest further delay of a restart while connections wait for the other workers, in seconds. The rooms of a single surviving
+worker have no replica meanwhile."""
+BACKLOG_POLL_SECONDS: Final = 0.1
 STACK_DUMP_SECONDS: Final = 5.0
 """Time that a hanging worker has to log its stack (faulthandler), in seconds."""
 
@@ -354,13 +359,10 @@ class _Supervisor:
                 log.warning("a worker has stopped, and is replaced", extra=fields)
             else:
                 log.error("a worker has ended; the other workers continue its rooms that have a replica", extra=fields)
-            try:
-                async with timeout_after(backoff):
-                    await self._stopping.wait()
+            await self._wait_for_restart(worker, backoff)
+            if self._stopping.is_set():
                 return
-            except TimeoutError:
-                backoff = min(MAX_RESTART_SECONDS, 2 * backoff)
-            began = loop.time()
+            backoff, began = min(MAX_RESTART_SECONDS, 2 * backoff), loop.time()
             try:
                 started = await self._start(worker)
             except WorkerFailed:
@@ -370,6 +372,23 @@ class _Supervisor:
                 continue
             fields = {"worker": worker.number, "pid": started["pid"]}
             log.warning("a worker has been replaced and accepts clients", extra=fields)
+
+    async def _wait_for_restart(self, worker: Worker, backoff: float) -> None:
+        """Wait for `backoff` seconds, and then while the other workers are behind with connections. The shutdown ends the wait.
+
+        A start needs seconds of CPU time, and then a replica of many rooms, which would both delay the clients that resume.
+        """
+        with suppress(TimeoutError):
+            async with timeout_after(backoff):
+                await self._stopping.wait()
+        with suppress(TimeoutError):
+            async with timeout_after(MAX_POSTPONED_SECONDS):
+                while self._is_serving() and _has_backlog(worker):  # noqa: ASYNC110 - no event marks an empty queue
+                    await asyncio.sleep(BACKLOG_POLL_SECONDS)
+
+    def _is_serving(self) -> bool:
+        running = {number for number, process in self._processes.items() if process.returncode is None}
+        return not self._stopping.is_set() and bool(running - self._starting.keys())
 
     async def _wait_for_exit(self, worker: Worker) -> int:
         """Wait for the end of a worker and return its exit code. Kill the worker if its event loop hangs."""
@@ -416,6 +435,14 @@ class _Supervisor:
         for process in self._processes.values():
             if process.returncode is None:
                 process.send_signal(number)
+
+
+def _has_backlog(worker: Worker) -> bool:
+    """Return whether connections wait in the kernel's queue of the port that the workers share."""
+    listeners = select.poll()
+    for descriptor in (*worker.listeners, *worker.shared_sockets):
+        listeners.register(descriptor, select.POLLIN)
+    return any(events & select.POLLIN for _, events in listeners.poll(0))
 
 
 def _worker_argument(worker: Worker, ticket_secrets: Sequence[int]) -> str:

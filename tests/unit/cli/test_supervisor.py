@@ -9,6 +9,7 @@ import socket
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -20,11 +21,13 @@ from palaver.settings import Worker
 
 
 @asynccontextmanager
-async def supervised(program: Path, script: str, manager: str = "") -> AsyncIterator[workers._Supervisor]:
+async def supervised(
+    program: Path, script: str, manager: str = "", shared_sockets: tuple[int, ...] = ()
+) -> AsyncIterator[workers._Supervisor]:
     """Two workers that run a script, from before they serve until the block ends."""
     program.write_text(f"#!/bin/sh\n{script}\n")
     program.chmod(0o700)
-    told = [Worker(number, 1, (2, 3), (4, 5)) for number in (1, 2)]
+    told = [Worker(number, 1, (2, 3), (4, 5), shared_sockets=shared_sockets) for number in (1, 2)]
     supervisor = workers._Supervisor(
         told, [str(program)], lambda _: None, StateLock.of(program.parent), SystemdNotifier({"NOTIFY_SOCKET": manager})
     )
@@ -54,6 +57,31 @@ async def test_supervisor_retries_a_failed_worker_restart_and_keeps_other_worker
         assert second.returncode is None
         (tmp_path / "away").rename(program)
         await wait_until(lambda: supervisor._processes[1].returncode is None)
+
+
+@pytest.mark.parametrize("end", ["queue is empty", "time limit", "no worker serves"])
+async def test_supervisor_postpones_a_restart_while_connections_wait_for_the_other_workers(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, end: str
+) -> None:
+    monkeypatch.setattr(workers, "MIN_RESTART_SECONDS", 0.01)
+    monkeypatch.setattr(workers, "BACKLOG_POLL_SECONDS", 0.001)
+    monkeypatch.setattr(workers, "MAX_POSTPONED_SECONDS", 0.05 if end == "time limit" else 3600)
+    has_backlog = Mock(wraps=workers._has_backlog)
+    monkeypatch.setattr(workers, "_has_backlog", has_backlog)
+    script = "echo '{}'; exec cat > /dev/null"
+    with socket.create_server(("127.0.0.1", 0)) as listener, socket.create_connection(listener.getsockname()):
+        async with supervised(tmp_path / "node", script, shared_sockets=(listener.fileno(),)) as supervisor:
+            await wait_until(lambda: not supervisor._starting)
+            first, second = (supervisor._processes[number] for number in (1, 2))
+            first.kill()
+            if end != "time limit":
+                await wait_until(lambda: has_backlog.call_count > 3)
+                assert supervisor._processes[1] is first
+            if end == "queue is empty":
+                listener.accept()[0].close()
+            elif end == "no worker serves":
+                second.kill()
+            await wait_until(lambda: not {first, second} <= {*supervisor._processes.values()})
 
 
 async def test_supervisor_delays_a_settings_reload_until_its_workers_have_started(tmp_path: Path) -> None:
