@@ -42,6 +42,9 @@ CLOSE_SECONDS: Final = 1.0
 WAITING_SECONDS: Final = 1.0
 """Time after which a client whose join waits no longer counts as an unfinished handshake, in seconds. A crowd of waiting clients
 would otherwise reach gateway.max_half_open, and keep resuming clients out."""
+REPLY_SHARE_SECONDS: Final = 0.012
+"""Time of each turn of the event loop for building long replies, in seconds. A busy node has few turns before a request times
+out, and the doors' other requests must keep their own share."""
 _RETRYABLE: Final = (HTTPStatus.SERVICE_UNAVAILABLE, HTTPStatus.TOO_MANY_REQUESTS)
 
 A = TypeVar("A", bound="AdmittedRequest")
@@ -78,6 +81,7 @@ class EntranceGuard:
         self.gateway = gateway
         self.plane = plane
         self.turns = TurnShare()
+        self.reply_turns = TurnShare(seconds=REPLY_SHARE_SECONDS)
         self.sockets = new_socket_table(gateway.table)
         self._checks_origins = checks_origins
         self._early_refusal = early_refusal
@@ -256,9 +260,9 @@ class AdmittedRequest:
         await self._guard.turns.wait()
 
     async def in_turns(self, items: Iterable[T]) -> AsyncIterator[T]:
-        """Yield the items, and let other clients run whenever the doors have used up their share of a turn."""
+        """Yield the items of a long reply, and let other clients run whenever replies have used up their share of a turn."""
         for item in items:
-            await self.wait_for_turn()
+            await self._guard.reply_turns.wait()
             yield item
 
     def release(self) -> None:

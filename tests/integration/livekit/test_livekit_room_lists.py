@@ -94,7 +94,9 @@ async def test_long_reply_is_built_and_converted_to_json_over_many_turns(
     def counted(function):
         return lambda *arguments, **options: work.update([turn]) or function(*arguments, **options)
 
-    monkeypatch.setattr(guard, "TurnShare", lambda: TurnShare(work.total, share))  # each item takes one unit of time
+    monkeypatch.setattr(
+        guard, "TurnShare", lambda **_: TurnShare(work.total, share)
+    )  # each item takes one unit of time
     async with running_node(doors={"livekit": True}, media={"embedded": False}) as node, AsyncExitStack() as stack:
         token = server_token(roomCreate=True, roomList=True, roomAdmin=True, room="0")
         for name in map(str, range(size)):
