@@ -7,6 +7,8 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator, Set
 from itertools import islice
 from typing import Final, TypeVar
 
+import msgspec
+
 from palaver.admin.cluster_client import ClusterAdminClient
 from palaver.admin.operation import Operation
 from palaver.admin.requests import AdminRequest, AdminResponse, decode_response
@@ -19,10 +21,11 @@ T = TypeVar("T")
 
 MAX_LOOKUPS: Final = 100
 """Maximum number of rooms that are requested from their owners at once. More names are picked from the full list."""
-PAGE_ROOMS: Final = 400
+PAGE_ROOMS: Final = 250
 """Number of rooms that a node describes in one turn of its event loop."""
 
-Rooms = dict[str, RoomView]
+Rooms = dict[str, tuple[int, bytes]]
+"""Term and encoded view of each room, by name. Thousands of decoded views would cause long garbage collections."""
 
 
 class RoomNames(Params):
@@ -56,7 +59,8 @@ class OpenRoomLister:
         await (self._look_up(names, rooms) if 0 < len(names) <= MAX_LOOKUPS else self._list_all(rooms))
         if self._nodes and names - rooms.keys() and (lost := self._nodes.nodes_with_unknown_rooms()):
             raise _incomplete_list(lost[0].name or lost[0].id)
-        return map(rooms.pop, sorted(rooms.keys() & names if names else rooms))  # frees the views one by one
+        found = sorted(rooms.keys() & names if names else rooms)
+        return (msgspec.msgpack.decode(rooms.pop(name)[1], type=RoomView) for name in found)
 
     async def _look_up(self, names: Iterable[str], rooms: Rooms) -> None:
         requests = (AdminRequest("getRoom", {"room": name}, {}) for name in names if name)
@@ -99,8 +103,8 @@ class OpenRoomLister:
 def _add_open(rooms: Rooms, views: Iterable[RoomView]) -> None:
     """Add the rooms that are open. Of two owners, the one with the greater term counts."""
     for view in views:
-        if view.epoch and view.term >= rooms.get(view.id, view).term:
-            rooms[view.id] = view
+        if view.epoch and (view.id not in rooms or view.term >= rooms[view.id][0]):
+            rooms[view.id] = view.term, msgspec.msgpack.encode(view)
 
 
 def _incomplete_list(source: str) -> ProtocolError:
