@@ -119,6 +119,9 @@ class PeerCall:
         self._media = media
         self._on_close = drop
         self._wants_data = False
+        self._offers_data_at_once = False
+        """Whether a first offer has the section for data next to those for media. Set when the peer accepts that section with a
+        new connection: a further offer might cross the peer's again, and cost one connection after the other."""
         self._is_suspended = False
         self._muted: Sequence[str] = ()
         self._sent: list[_SentTrack] = []
@@ -148,7 +151,7 @@ class PeerCall:
         self._offer: _LocalOffer | None = None
         """Local offer that has no answer yet."""
         self._is_offer_due = False
-        """Whether the program has added a track after a refusal, which is a reason for another attempt."""
+        """Whether there is a reason for another first offer, such as a track that the program has added after a refusal."""
         self._local_sdp = ""
         """Local description of the last finished negotiation, as the peer has got it."""
         self._is_bundled = True
@@ -174,7 +177,7 @@ class PeerCall:
         """State of the call: new, connecting, connected, failed or closed."""
         if self.ended.is_set():
             return "closed"
-        state = "connecting" if self.has_expired else str(self._pc.connectionState)
+        state = "connecting" if self.has_expired or self.awaits_replacement else str(self._pc.connectionState)
         return "failed" if self._is_refused and state in ("new", "connecting") else state
 
     @property
@@ -241,6 +244,11 @@ class PeerCall:
         return self._pc.connectionState == "closed" and not self.has_expired
 
     @property
+    def awaits_replacement(self) -> bool:
+        """Whether the peer has closed the connection during a local offer, which the peer may answer with a new connection."""
+        return self.is_hung_up and self.offering
+
+    @property
     def is_closing(self) -> bool:
         """Whether the connection takes no further description. aiortc stops its sections before its state changes."""
         return self._pc.signalingState == "closed"
@@ -297,7 +305,7 @@ class PeerCall:
 
     async def repair_connection(self) -> bool:
         """Replace the connection if a failed description has left it in the middle of a negotiation. Return whether it did."""
-        is_broken = self._pc.signalingState != "stable" and not self.offering
+        is_broken = self._pc.signalingState != "stable" and not (self.offering or self.is_closing)
         if is_broken:
             await self.replace_connection()
         return is_broken
@@ -336,7 +344,10 @@ class PeerCall:
         self._offer, self._is_refused = None, False
         self._pc.plan_transports(is_bundled=not offer.unbundled)
         self._read_sections(sdp, [section.mid for section in offer.sections], is_offer=True)
+        unanswered = {transceiver for transceiver in self._own_transceivers if transceiver.mid is None}
         await apply_description(self._pc, description, "offer")
+        # aiortc uses the transceivers of a displaced offer for the peer's new sections, which may be reserved.
+        self._own_transceivers -= {transceiver for transceiver in unanswered if transceiver.mid is not None}
         for transceiver in self._active_transceivers():
             if not isinstance(transceiver.sender.track, SenderTrack):
                 transceiver.sender.replaceTrack(SenderTrack(transceiver.kind))
@@ -352,15 +363,20 @@ class PeerCall:
     async def accept(self, sdp: str, generation: int) -> None:
         """Apply the answer to the last local offer, and ignore answers to older ones. Raise SdpError, or aiortc's errors.
 
-        If the peer has answered with a new connection, only replace the own one, which then needs an offer.
+        If only a new connection can take the answer, replace the connection, which then needs an offer.
         """
         if generation != self.generation or (offer := self._offer) is None:
             return
         description, negotiated = translate_answer(sdp, offer.sdp, offer.engine_sdp)
         is_data_rejected = any(s.kind == "application" and not s.is_live for s in negotiated.engine)
+        if self._needs_new_connection(description, is_data_rejected=is_data_rejected):
+            self._offers_data_at_once = any(s.kind == "application" and s.is_live for s in negotiated.engine)
+            await self.replace_connection()
+            self._is_offer_due = True
+            return
         if self.is_negotiated:
-            if description.identity != self._peer_identity or (is_data_rejected and self.carries_data):
-                return await self.replace_connection()
+            if self.is_closing:  # the peer has answered, and then hung up
+                return await self.abandon_offer()
             if is_data_rejected:
                 offer = _LocalOffer(with_stopped_data(offer.sdp), without_last_section(offer.engine_sdp))
                 description, negotiated = translate_answer(sdp, offer.sdp, offer.engine_sdp)
@@ -404,15 +420,26 @@ class PeerCall:
 
     # --- descriptions ---
 
+    def _needs_new_connection(self, answer: Description, *, is_data_rejected: bool) -> bool:
+        """Return whether an answer is that of a new connection, or rejects a section for data that aiortc cannot remove."""
+        if not self.is_negotiated:
+            return is_data_rejected
+        return answer.identity != self._peer_identity or (is_data_rejected and self.carries_data)
+
     async def _create_first_offer(self) -> _LocalOffer:
         """Create an offer with a section for each track, and at least one for audio and one for video, or only with one for data.
 
         Each section has a transport of its own for a peer without BUNDLE. Until the peer has proved to be one, only the first
-        section uses the STUN and TURN servers. Data joins media in a further offer, because aiortc cannot apply its rejection.
+        section uses the STUN and TURN servers. Data usually joins media in a further offer, because aiortc cannot apply its
+        rejection.
         """
         kinds = [sent.track.kind for sent in self._sent]
         is_data_only = self._lacks_data_section and not (kinds or self.expects_media)
-        for kind in ["application"] if is_data_only else [*kinds, *sorted({"audio", "video"} - set(kinds))]:
+        if not is_data_only:
+            kinds += sorted({"audio", "video"} - set(kinds))
+        if is_data_only or (self._lacks_data_section and self._offers_data_at_once):
+            kinds.append("application")
+        for kind in kinds:
             self._add_section(kind)
             self._pc.plan_transports(is_bundled=False, uses_ice_servers=self._needs_all_transports)
         self._attach_tracks()

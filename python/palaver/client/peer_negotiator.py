@@ -5,13 +5,16 @@ One task takes all steps, and derives the next one from the state of the call, s
 | state of the call | step |
 |---|---|
 | an event of the peer is queued | handle the event |
-| the peer has closed the connection | end the call |
+| the peer has closed the connection, and no offer is open | end the call |
 | the connection has been silent, or its SCTP association has ended | offer a new connection |
 | connected, and a track or the channels have no section | offer further sections |
+| the peer has closed the connection, and an offer is open at the deadline | end the call |
 | an offer is open at its deadline | repeat the offer with the next generation |
 | negotiated, and not connected at the deadline | offer a new connection |
 
-If both sides send an offer, the peer with the smaller id yields (protocol § 5, sdpOffer).
+If both sides send an offer, the peer with the smaller id yields (protocol § 5, sdpOffer). A peer that cannot apply an offer,
+such as a page that has to yield, closes its connection and answers with a new one. Its DTLS alert takes the direct path, and
+can overtake the answer. While an offer is open, the alert therefore does not prove a hang-up.
 """
 
 from __future__ import annotations
@@ -39,6 +42,8 @@ MAX_DEADLINE_SECONDS = 60.0
 """Limit of both times, which double with each attempt, in seconds."""
 ANSWERER_DELAY_SECONDS = 5.0
 """Extra time before the answerer replaces a connection, in seconds, so that the offerer can do so first."""
+REPLACEMENT_SECONDS = 10.0
+"""Time for the answer of a peer that has closed the connection during an offer, in seconds. Without one, the peer has hung up."""
 RESUMED_CONNECT_SECONDS = 1.0
 """Time after a resume in which a connection can still succeed before it is replaced, in seconds."""
 RESTART_SECONDS = 60.0
@@ -74,6 +79,8 @@ class PeerNegotiator:
         """Number of connections in a row that have not connected."""
         self._deadline: float | None = None
         """Time of the event loop at which the current wait for an answer or a connection ends."""
+        self._awaits_replacement = False
+        """Whether the deadline is that of a peer which has closed the connection during an offer."""
         self._handlers: dict[str, Callable[[Event], Awaitable[None]]] = {
             "call": lambda event: self._offer(),
             "resumed": self._on_resumed,
@@ -125,7 +132,7 @@ class PeerNegotiator:
             event = self._events.popleft()
             if event.name == "transportOffer" or event.get("transport", call.transport) == call.transport:
                 await self._handlers[event.name](event)
-        elif call.is_hung_up:
+        elif call.is_hung_up and not call.awaits_replacement:
             await call.close()
         elif call.has_expired or call.has_lost_data:
             await self._offer_new_connection()
@@ -155,6 +162,8 @@ class PeerNegotiator:
     async def _wait_for_deadline(self) -> bool:
         """Wait for a change, or for the deadline of an offer or a connection. Return whether the deadline has passed."""
         seconds, peer = self._allowed_seconds, self._client.room.peers.get(self.call.peer)
+        if self._awaits_replacement != self.call.awaits_replacement:
+            self._awaits_replacement, self._deadline = self.call.awaits_replacement, None
         if seconds is None or self._client.state != "joined" or peer is None or peer.suspended:
             self._deadline = None
         elif self._deadline is None:
@@ -170,6 +179,8 @@ class PeerNegotiator:
     @property
     def _allowed_seconds(self) -> float | None:
         """Time for the answer or the connection that the call waits for, in seconds. None if it waits for neither."""
+        if self.call.awaits_replacement:
+            return REPLACEMENT_SECONDS
         if self.call.offering:
             return _doubled(ANSWER_SECONDS, self._repeats)
         if self.call.is_negotiated and self.call.state != "connected":
@@ -178,6 +189,8 @@ class PeerNegotiator:
 
     async def _on_deadline(self) -> None:
         call = self.call
+        if call.awaits_replacement:
+            return await call.close()
         if not call.offering:
             self._failures += 1
             call.report_problem("no media connection: a firewall or NAT may be in the way, here or at the peer")
@@ -202,9 +215,9 @@ class PeerNegotiator:
         if call.is_negotiated and call.state != "connected":
             await asyncio.sleep(RESUMED_CONNECT_SECONDS)
         works = await call.is_alive() and (call.state == "connected" or not call.is_negotiated)
-        if self._has_queued_offer or call.is_hung_up:
+        if self._has_queued_offer:
             return
-        if not works:
+        if not (works or call.is_hung_up):
             await self._offer_new_connection()
         elif call.offering:
             await self._offer()

@@ -190,6 +190,22 @@ async def test_channel_and_track_that_are_added_at_the_same_moment_both_work() -
         assert ada.problems + ben.problems == []
 
 
+async def test_offer_after_an_answer_with_a_new_connection_has_all_sections_and_leaves_none_to_cross_again() -> None:
+    async with meeting() as room:
+        ada, ben = await room.pair()
+        ben.client.answer_calls(lambda call: [TestTone()])
+        await (await ada.client.call_peer(ben.id, [TestTone()])).connected()
+        offers: list[list[str]] = []
+        ben.client.on("transportOffer", lambda event: offers.append(re.findall(r"(?m)^m=(\w+)", event["sdp"])))
+        ben.call._peer_identity = ("other",)  # so that Ben answers with a new connection, as a page that yields
+        pc, chat = ada.call.pc, ada.client.channel("chat")
+        await wait_until(lambda: ada.call.pc is not pc and ada.call.carries_data)
+        await exchange(chat, ben.client.channel("chat"))
+        await ada.hears()
+        await ben.hears()
+        assert (offers, ada.problems + ben.problems) == ([["audio", "video", "application"]] * 2, [])
+
+
 async def test_later_handler_gets_the_call_that_a_channel_has_started() -> None:
     async with meeting() as room:
         ada, ben = await room.pair()
@@ -337,6 +353,12 @@ async def test_rejected_section_for_data_leaves_the_media_of_the_call_alone() ->
         await wait_until(lambda: sum(track.kind == "audio" for track in ben.call.tracks) == 2)
         await ada.hears()
         assert (call.pc, ada.problems) == (pc, ["the peer has rejected the section for channels"])
+
+        call._offers_data_at_once = call.has_expired = True  # so that the node rejects the section in a first offer
+        call.on_change()
+        await wait_until(lambda: call.pc is not pc and call.state == "connected")
+        await ada.hears()
+        await ben.hears()
 
 
 async def test_channel_returns_after_a_hang_up_and_after_the_end_of_its_association(

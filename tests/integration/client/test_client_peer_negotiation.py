@@ -19,6 +19,7 @@ from harness.rtc.media import LOOPBACK, Sink, no_tasks_left, open_sockets
 from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import Bot, Client, Event, MediaEnded, connect
 from palaver.client.peer_call import PeerCall
+from palaver.client.peer_negotiator import send_rejection
 from palaver.rtc import peer_connection
 from palaver.rtc.patterns import TestPicture, TestTone
 
@@ -238,6 +239,19 @@ async def test_further_offer_keeps_the_sections_and_numbers_of_the_peers_offer()
         assert room.problems["ada"] == ["media sections of the peer are not received (video: no codec in common)"]
 
 
+async def test_camera_of_a_displaced_offer_is_offered_again_instead_of_using_the_section_of_a_screen() -> None:
+    async with meeting() as room:
+        ada = await room.join("ada")
+        calls, plain = answer_with(ada), await room.plain_peer(ada)
+        await plain.send_offer(offer(media("opus")))
+        await plain.next("transportAnswer")
+        calls[0].send(camera(80))
+        await calls[0].offer()  # the scripted peer never connects
+        await calls[0].answer(offer(media("opus"), media("VP8", "a=content:slides")), calls[0].generation)
+        sdp = (await calls[0].offer())["sdp"]
+        assert re.findall(r"a=content:(\w+)", sdp) == ["main", "slides", "main"]
+
+
 # --- lost descriptions ---
 
 
@@ -319,6 +333,50 @@ async def test_replacing_a_working_connection_does_not_hang_up_on_a_peer_that_on
         ada.emit(lost[0])
         await wait_until(lambda: call.pc is not old)
         await sees(call, 80)
+
+
+@pytest.mark.parametrize("peer", ["replaces", "is not heard before a resume", "answers", "refuses", "is silent"])
+async def test_connection_that_closes_during_an_offer_ends_the_call_unless_the_answer_has_a_new_one(
+    peer: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("palaver.client.peer_negotiator.RESUMED_CONNECT_SECONDS", 0)
+    if peer == "is silent":
+        monkeypatch.setattr("palaver.client.peer_negotiator.REPLACEMENT_SECONDS", 0.05)
+    async with meeting() as room:
+        ada, ben = await room.pair()
+        answered = answer_with(ben, camera(80))
+        call = await ada.call_peer(ben.room.you.id, [camera(96)])
+        await call.connected()
+        await answered[0].connected()
+        old, states = call.pc, list[str]()
+        call.on_state = states.append
+        offers, answers = lose(ben, "transportOffer"), lose(ada, "transportAnswer")
+        call.send(camera(112))
+        await wait_until(lambda: offers)
+        if peer == "answers":
+            ben.emit(offers[0])
+            await wait_until(lambda: answers)
+        await answered[0]._restart_connection()  # with a DTLS alert, as a page that yields in a glare
+        await wait_until(lambda: states)
+        assert (old.connectionState, states[0]) == ("closed", "connecting")
+
+        if peer == "answers":
+            ada.emit(answers[0])
+        elif peer == "refuses":
+            await send_rejection(answered[0]._media, offers[0], "no")
+        elif peer != "is silent":
+            ben.emit(offers[0])
+            await wait_until(lambda: answers)
+            if peer == "replaces":
+                ada.emit(answers[0])
+            else:
+                ada._session._abandon_socket(1001, "")
+            await sees(answered[0], 96, 112)
+            await sees(call, 80)
+            assert (states[-1], "closed" in states, room.problems) == ("connected", False, {"ada": [], "ben": []})
+            return
+        await wait_until(lambda: call.ended.is_set() and states[-1] == "closed")
+        assert call.pc is old
 
 
 @pytest.mark.usefixtures("short_deadlines")
