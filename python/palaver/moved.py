@@ -286,7 +286,7 @@ rooms.participant: rooms.media rooms.producers rooms.quality rooms.statistics
     MAX_EARLY_CANDIDATES=palaver.rooms.tracks.MAX_EARLY_CANDIDATES MAX_RINGS=MAX_STATS_RINGS Measured=StatsSubject
     MediaOrders=palaver.rooms.tracks.SfuCommands NAMESAKES=palaver.rooms.tracks.MAX_DUPLICATE_IDS
     Producers=palaver.rooms.tracks.ProducerRegistry Quality=ConnectionQuality REMEMBERED=MAX_REPLIES
-    REMEMBERED_IDS=palaver.rooms.tracks.MAX_CLOSED_IDS Statistics=ParticipantStats
+    REMEMBERED_IDS=palaver.rooms.tracks.MAX_CLOSED_IDS SAMPLE_BYTES=MIN_SAMPLE_BYTES Statistics=ParticipantStats
     TOLD_SECONDS=MIN_QUALITY_INTERVAL_SECONDS TransportHandle=palaver.rooms.tracks.SfuTransportId
     TransportState=palaver.rooms.tracks.TransportState score=mean_opinion_score
 rooms.peer_to_peer: rooms.peer_link rooms.peer_links PeerLink=PeerConnection PeerLinks=PeerConnections

@@ -60,18 +60,19 @@ class ProtocolAdapters:
         node: Callable[[], str],
         ask_node: Callable[[str, bytes], Awaitable[AdminResponse | None]] | None,
         administer: Callable[[AdminRequest], Awaitable[AdminResponse]],
-        open_rooms: OpenRoomLister,
         create_agent_token: Callable[..., str],
         engine_refusal: EngineRefusal = lambda clients: None,
         ask_owner: AskOwner | None = None,
         open_recording: Callable[[str, str, str], Awaitable[BufferedReader]] | None = None,
         turn: BuiltInTurn | None = None,
+        open_rooms: OpenRoomLister | None = None,
     ) -> None:
         """Create the protocol adapters (doors) that the settings enable.
 
         `node` returns the id of this node, or an empty string without a cluster. `ask_node` sends an admin request to another
         node. `administer` executes an admin operation at the node that owns the room. `create_agent_token` returns a token for
-        an identity, a room and further grants, or raises LookupError. `ask_node` and `ask_owner` are only needed in a cluster.
+        an identity, a room and further grants, or raises LookupError. Only a cluster needs `ask_node`, `ask_owner` and
+        `open_rooms`.
         `open_recording(id, name, room)` opens a file of a room's recording, or raises ProtocolError. `turn` serves /ice-servers.
         """
         self.entrances: list[Entrance] = [_recordings_entrance(administer, open_recording)] if open_recording else []
@@ -97,6 +98,7 @@ class ProtocolAdapters:
             livekit = LiveKitAdapter(plane, admin)
             packets = DataPacketRouter(plane)
             rpc = ServerRpc(admin, plane, packets)
+            open_rooms = open_rooms or OpenRoomLister(administer)
             rooms = RoomService(admin, open_rooms, lambda: plane.auth.settings.rooms.remote_unmute)
             stream_keys = ingresses = IngressStore(plane)
             egress = EgressService(admin, rooms)
