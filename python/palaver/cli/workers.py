@@ -49,7 +49,7 @@ MIN_RESTART_SECONDS: Final = 0.5
 """Initial delay before a crashed worker is restarted, in seconds. Doubles with each crash until a worker runs stably."""
 MAX_RESTART_SECONDS: Final = 30.0
 STABLE_SECONDS: Final = 60.0
-MAX_POSTPONED_SECONDS: Final = 3.0
+MAX_POSTPONED_SECONDS: Final = 5.0
 """Longest further delay of a restart while connections wait for the other workers, in seconds. The rooms of a single surviving
 worker have no replica meanwhile."""
 BACKLOG_POLL_SECONDS: Final = 0.1

@@ -32,7 +32,10 @@ resumes, and their clients give up and return."""
 WINDOW_HANDSHAKES: Final = MAX_ACCEPTS_PER_TURN
 """Initial size of a HandshakeWindow, and the step by which it widens. A smaller window would also slow down other bursts."""
 WINDOW_SECONDS: Final = 0.125
-"""Interval at which a HandshakeWindow widens, in seconds."""
+"""Interval at which the HandshakeWindow of an idle event loop widens, in seconds."""
+BUSY_WEIGHT: Final = 0.25
+"""Share of the event loop's CPU time that counts towards WINDOW_SECONDS. A busy loop gains nothing from more handshakes, but
+silent clients must not block its window either."""
 FULL_WINDOW_SECONDS: Final = 0.005
 """Interval at which an acceptor checks a full HandshakeWindow, in seconds."""
 RESERVED_DESCRIPTORS: Final = 32
@@ -126,10 +129,10 @@ class HandshakeWindow:
         self._fewest = 0
         """Lowest number of unfinished handshakes since the window has last widened."""
 
-    def space(self, now: float, unfinished: int) -> int:
-        """Return how many connections may be accepted now."""
-        if now >= self._widens_at:
-            self._widens_at, self._fewest = now + WINDOW_SECONDS, unfinished
+    def space(self, now: float, unfinished: int, cpu_seconds: float) -> int:
+        """Return how many connections may be accepted now. `cpu_seconds` is the CPU time of the event loop's thread."""
+        if (waited := now - (1 - BUSY_WEIGHT) * cpu_seconds) >= self._widens_at:
+            self._widens_at, self._fewest = waited + WINDOW_SECONDS, unfinished
         self._fewest = min(self._fewest, unfinished)
         return self._fewest + WINDOW_HANDSHAKES - unfinished
 
@@ -248,7 +251,7 @@ class Acceptor:
         allowed = min(self.pace.begin_turn(began), self.max_accepts_per_turn)
         if self._needs_short_turns():
             allowed = MIN_ACCEPTS_PER_TURN
-        allowed = min(allowed, self._window.space(began, self._count_unfinished()))
+        allowed = min(allowed, self._window.space(began, self._count_unfinished(), time.thread_time()))
         if allowed <= 0:
             self.pace.record_backlog(began)
             self._ignore_listeners()

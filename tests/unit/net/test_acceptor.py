@@ -34,7 +34,7 @@ async def accept_burst(monkeypatch, seconds_each, abandoned=0):
         if is_last:
             done.set()
 
-    monkeypatch.setattr(acceptor, "time", SimpleNamespace(monotonic=monotonic))
+    monkeypatch.setattr(acceptor, "time", SimpleNamespace(monotonic=monotonic, thread_time=lambda: clock.now))
     listener = acceptor.Acceptor(on_accept, lambda client: has_peer_closed(client.fileno()))
     address = await listener.listen("127.0.0.1", 0)
     with ExitStack() as stack:
@@ -64,13 +64,19 @@ async def test_connections_that_their_clients_have_given_up_while_waiting_get_no
 
 def test_window_has_space_for_as_many_handshakes_as_have_finished():
     window, size = acceptor.HandshakeWindow(), acceptor.WINDOW_HANDSHAKES
-    assert [window.space(0.0, unfinished) for unfinished in (0, size, size - 3, size)] == [size, 0, 3, 0]
+    assert [window.space(0.0, unfinished, 0.0) for unfinished in (0, size, size - 3, size)] == [size, 0, 3, 0]
 
 
 def test_window_widens_for_handshakes_that_stay_unfinished_and_narrows_when_they_end():
     window, size, later = acceptor.HandshakeWindow(), acceptor.WINDOW_HANDSHAKES, acceptor.WINDOW_SECONDS
-    window.space(0.0, 0)
-    assert [window.space(later, unfinished) for unfinished in (size, 2 * size, 0, size)] == [size, 0, size, 0]
+    window.space(0.0, 0, 0.0)
+    assert [window.space(later, unfinished, 0.0) for unfinished in (size, 2 * size, 0, size)] == [size, 0, size, 0]
+
+
+def test_window_of_a_busy_event_loop_widens_later():
+    window, size, later = acceptor.HandshakeWindow(), acceptor.WINDOW_HANDSHAKES, acceptor.WINDOW_SECONDS
+    window.space(0.0, 0, 0.0)
+    assert [window.space(periods * later, size, periods * later) for periods in (1, 3, 4)] == [0, 0, size]
 
 
 @pytest.mark.uvloop
