@@ -121,6 +121,12 @@ BENCHMARKS: Final = {
         "--write",
         quick=None,
     ),
+    "bench-interfaces": Benchmark(
+        "time every API, command and client at 2,000 and 20,000 rooms, and show the worst first (needs node)",
+        "-m benches.interfaces.interfaces",
+        4,
+        "--write",
+    ),
     "bench-turn": Benchmark(
         "compare the cost of a packet at the TURN server with coturn (needs turnserver)",
         "-m benches.media.turn_relay",

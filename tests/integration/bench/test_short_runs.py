@@ -22,6 +22,8 @@ HELPER_PROGRAMS = {
     "benches.broadcasts.broadcast_distance",
     "benches.broadcasts.broadcast_members",
     "benches.gossip.map_member",
+    "benches.interfaces.follower",
+    "benches.interfaces.stall_meter",
     "benches.networks.impaired_viewer",
     "benches.networks.sender_programs",
     "benches.program",
