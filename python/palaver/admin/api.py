@@ -9,6 +9,7 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from functools import partial
 from typing import Any, Final, TypeVar
 
+import msgspec
 from msgspec.structs import replace
 
 from palaver.admin.audit_log import log_operation
@@ -69,9 +70,15 @@ class AdminApi:
         self.operations = (
             *operations,
             Operation("GET", "/v1/openapi.json", "openapi", "Get this API as an OpenAPI 3.1 document.",
-                      lambda call: openapi(self.operations, VERSION), OpenApi),
+                      self._get_openapi, OpenApi),
         )  # fmt: skip
         self._operations_by_id = {operation.id: operation for operation in self.operations}
+        self._openapi: msgspec.Raw | None = None
+
+    async def _get_openapi(self, call: OperationCall) -> msgspec.Raw:
+        if self._openapi is None:  # a thread, because the schemas take longer than the event loop may stall
+            self._openapi = msgspec.Raw(msgspec.json.encode(await asyncio.to_thread(openapi, self.operations, VERSION)))
+        return self._openapi
 
     def add_operations(self, *operations: Operation) -> None:
         """Make further operations available to `execute`, without routes or entries in the OpenAPI document."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import sqlite3
+import threading
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -357,6 +358,15 @@ async def test_node_drain_fails_readiness_and_undrain_restores_it(operator: Oper
     assert (await operator.node.ask("/readyz")).status == 200
     async with joined_client(operator.node, "alice"):
         pass
+
+
+async def test_openapi_document_is_built_once_and_outside_the_event_loop(
+    operator: Operator, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    threads = []
+    monkeypatch.setattr("palaver.admin.api.openapi", lambda *_: threads.append(threading.current_thread()) or {"a": 1})
+    assert [await operator("GET", "/v1/openapi.json") for _ in range(2)] == [(200, {"a": 1})] * 2
+    assert len(threads) == 1 and threads[0] is not threading.current_thread()
 
 
 async def test_openapi_document_lists_the_admin_api_operations(operator: Operator) -> None:
