@@ -178,19 +178,17 @@ def turn_metrics(stats: TurnStats | None) -> list[Metric]:
 
 def signaling_metrics(plane: SignalingPlane) -> list[Metric]:
     sessions, messages = plane.sessions, plane.messages
+    connections, with_data = sessions.count_peer_connections()
     levels = {
         "rooms": (len(sessions.rooms), "Number of open rooms."),
         "sessions": (len(sessions.sessions), "Number of sessions, including suspended ones that may still resume."),
-        "participants": (
-            sum(len(room.participants) for room in sessions.rooms.values()),
-            "Number of participants in all rooms.",
-        ),
+        "participants": (len(sessions.sessions), "Number of participants in all rooms."),
         "peer_connections": (
-            sum(len(room.negotiation.connections) for room in sessions.rooms.values()),
+            connections,
             "Number of peer-to-peer connections between participants, including those that are being negotiated.",
         ),
         "data_connections": (
-            sum(room.negotiation.connections.data_count for room in sessions.rooms.values()),
+            with_data,
             "Number of peer-to-peer connections that carry data channels, according to their clients.",
         ),
         "shedding": (
@@ -235,7 +233,7 @@ def signaling_metrics(plane: SignalingPlane) -> list[Metric]:
 
 
 def anonymous_metrics(plane: SignalingPlane) -> list[Metric]:
-    count = sum(room.dispatcher.anonymous_count for room in plane.sessions.rooms.values())
+    count = len(plane.sessions.index.anonymous)
     refusals = "Refused joins, handshakes and messages of anonymous clients, by the setting in the group anonymous."
     return [
         *gauges("anonymous", {"participants": (count, "Number of anonymous participants in all rooms.")}),

@@ -80,14 +80,14 @@ def _failing_services(node: NodeParts) -> dict[str, str]:
 
 def node_view(node: NodeParts) -> NodeView:
     """Return this node's row in the list of all nodes."""
-    vitals, rooms = node_vitals(node), node.plane.sessions.rooms.values()
+    vitals, sessions = node_vitals(node), node.plane.sessions
     settings_remarks = [HealthIssueView("remark", remark) for remark in remarks(node.live.tree)]
     return NodeView(
         id=node.name if node.cluster is None else node.cluster.node_id,
         name=node.name,
         version=VERSION,
         time=time.time(),
-        rooms=len(rooms),
+        rooms=len(sessions.rooms),
         sessions=vitals.sessions,
         connections=len(node.gateway.table.sockets),
         load=vitals.load,
@@ -99,8 +99,8 @@ def node_view(node: NodeParts) -> NodeView:
         scarcest_resource=node.load.current.resource,
         full=node.load.current.is_full,
         pipes=0 if node.media is None else node.media.stats().get("pipes", 0),
-        anonymous=sum(room.dispatcher.anonymous_count for room in rooms),
-        data_links=sum(room.negotiation.connections.data_count for room in rooms),
+        anonymous=len(sessions.index.anonymous),
+        data_links=sessions.count_peer_connections()[1],
         relay_clients=len(node.relay_doors.context.sockets),
     )
 

@@ -23,7 +23,7 @@ from palaver.records.replicated_store import ReplicatedEntryStore, VersionedEntr
 from palaver.records.write_queue import Change, durable
 from palaver.rooms.observer import OPERATOR
 from palaver.rooms.reserved import check_not_reserved
-from palaver.rooms.rights import OWN_NAME, RANK, Claims, Grants, is_moderator
+from palaver.rooms.rights import GUEST_PREFIX, OWN_NAME, RANK, Claims, Grants, is_moderator
 from palaver.settings import LiveSettings
 
 ENTRY_KIND: Final = "invitation"
@@ -58,7 +58,7 @@ CLAIMS_SECONDS: Final = 10 * 365 * 86_400
 """Nominal lifetime of a guest's claims, in seconds. Access really ends with the invitation, which every join checks."""
 
 _GUEST_TOKEN: Final = re.compile(rf"([{ALPHABET}]{{{CODE_LETTERS}}})(?:~([\w-]{{8,64}}))?", re.ASCII)
-_IDENTITY: Final = re.compile(rf"guest-([{ALPHABET}]{{{ID_LETTERS}}})-([{ALPHABET}]{{{GUEST_LETTERS}}})")
+_IDENTITY: Final = re.compile(rf"{GUEST_PREFIX}([{ALPHABET}]{{{ID_LETTERS}}})-([{ALPHABET}]{{{GUEST_LETTERS}}})")
 
 
 class InvitationRecord(Struct, frozen=True, omit_defaults=True):
@@ -357,7 +357,7 @@ class Invitations:
         record = invitation.record
         guest = _letters_of(token.encode(), GUEST_LETTERS)
         claims = Claims(
-            identity=f"guest-{invitation.id}-{guest}",
+            identity=f"{GUEST_PREFIX}{invitation.id}-{guest}",
             expires_at=record.made_at + CLAIMS_SECONDS,
             key_id="",
             grants=Grants(
@@ -378,7 +378,7 @@ class Invitations:
 
     def without_revoked_role(self, claims: Claims) -> Claims:
         """Return claims without a role that the holder's invitation no longer gives. Moved guests have that role in a token."""
-        if not claims.identity.startswith("guest-") or RANK[claims.role] <= RANK[ROLE_AFTER_REVOCATION]:
+        if not claims.identity.startswith(GUEST_PREFIX) or RANK[claims.role] <= RANK[ROLE_AFTER_REVOCATION]:
             return claims
         revocation = self.find_revocation(invitation_of(claims.identity) or "")
         if revocation is None or RANK[claims.role] > RANK[revocation.role]:

@@ -248,6 +248,8 @@ OWN_NAME: Final = ""
 """Entry of `Claims.chosen` for the display name. No attribute has this key."""
 ANONYMOUS_PREFIX: Final = "palaver-anonymous-"
 """Beginning of the identity of every anonymous client. No token may have such an identity."""
+GUEST_PREFIX: Final = "guest-"
+"""Beginning of the identity of every guest of an invitation."""
 
 
 def is_anonymous(identity: str) -> bool:

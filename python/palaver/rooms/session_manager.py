@@ -8,7 +8,7 @@ import weakref
 from bisect import bisect_left, bisect_right, insort
 from collections.abc import Callable, Iterator, Mapping
 from functools import partial
-from itertools import chain, islice
+from itertools import chain, islice, takewhile
 from typing import Any, Final, Generic, Literal, Protocol, TypeVar, overload
 from zlib import crc32
 
@@ -29,7 +29,7 @@ from palaver.rooms.observer import LeaveReason, Observer, RemovalCause, RoomChan
 from palaver.rooms.participant import Participant
 from palaver.rooms.parts import Features, RoomPart
 from palaver.rooms.reserved import REGISTRY
-from palaver.rooms.rights import ClaimOverrides, Claims, RoomConfigClaim, is_anonymous, is_moderator
+from palaver.rooms.rights import GUEST_PREFIX, ClaimOverrides, Claims, RoomConfigClaim, is_anonymous, is_moderator
 from palaver.rooms.room import Part, Room
 from palaver.rooms.room_timers import ParticipantUpdateThrottle, RoomTimers
 from palaver.rooms.rule_effects import RuleEnforcer
@@ -177,6 +177,10 @@ class RoomIndex:
         self.session_ids: SortedKeys[str] = SortedKeys()
         self.with_standings: dict[str, Room] = {}
         """Rooms that may remember promotions or admissions of absent identities, by name."""
+        self.anonymous: set[str] = set()
+        """Ids of the `sessions` of anonymous participants."""
+        self.with_guests: dict[str, None] = {}
+        """Names of the rooms that may have guests of invitations."""
         self._joined = IdentityIndex()
         self._unjoined = IdentityIndex()
         """Sessions that have authenticated and are in no room."""
@@ -186,8 +190,8 @@ class RoomIndex:
     def open(self, room: Room) -> None:
         self._names.add(room.id)
         self._by_age.add((room.log.epoch, room.id))
-        self._sizes[room.id] = 0
-        self._by_size.add((0, room.id))
+        size = self._sizes[room.id] = len(room.participants)  # a restored room has some
+        self._by_size.add((-size, room.id))
         self.note_standings(room)
         for part in room.parts:
             self._with_part[type(part)][room.id] = room
@@ -203,6 +207,7 @@ class RoomIndex:
         for part in room.parts:
             del self._with_part[type(part)][room.id]
         self.with_standings.pop(room.id, None)
+        self.with_guests.pop(room.id, None)
 
     def _resize(self, room: Room) -> None:
         size = len(room.participants)
@@ -223,6 +228,10 @@ class RoomIndex:
             case "oldest":
                 return (name for _, name in self._by_age)
 
+    def with_several_people(self) -> list[str]:
+        """Return the names of the rooms that have at least two participants."""
+        return [name for _, name in takewhile((-1, "").__gt__, self._by_size)]
+
     # --- sessions ---
 
     def add_unjoined(self, session: SignalingSession) -> None:
@@ -242,6 +251,10 @@ class RoomIndex:
             self.session_ids.add(session.session_id)
         self.sessions[session.session_id] = session
         self._joined.add(participant.identity, session)
+        if participant.identity.startswith(GUEST_PREFIX):
+            self.with_guests[room.id] = None
+        elif is_anonymous(participant.identity):
+            self.anonymous.add(session.session_id)
         self._resize(room)
 
     def remove_session(self, session: SignalingSession) -> None:
@@ -254,6 +267,7 @@ class RoomIndex:
             return
         del self.sessions[id]
         self.session_ids.remove(id)
+        self.anonymous.discard(id)
 
     def sessions_covered_by(self, identity: str) -> list[SignalingSession]:
         """Return all authenticated sessions of an identity and of the viewers who share its tokens, in a room or not."""
@@ -811,6 +825,11 @@ class SessionManager:
         )
         room.opened_at = now
         return room
+
+    def count_peer_connections(self) -> tuple[int, int]:
+        """Return the number of peer-to-peer connections in all rooms, and the number of those with data channels."""
+        tables = [self.rooms[name].negotiation.connections for name in self.index.with_several_people()]
+        return sum(map(len, tables)), sum(table.data_count for table in tables)
 
     def add_room(self, room: Room) -> None:
         self.rooms[room.id] = room

@@ -61,6 +61,7 @@ from palaver.rooms.rules.kinds import deletion_values, mute_values, room_mute_va
 from palaver.rooms.session import SignalingSession
 from palaver.rooms.session_manager import SessionManager
 from palaver.rooms.tracks import Producer
+from palaver.rooms.turns import in_steps
 from palaver.signaling.admission import changed_attributes, check_data, check_retention, require_moderator
 from palaver.signaling.feature import SignalingFeature
 from palaver.signaling.message import Message
@@ -469,13 +470,26 @@ class ModerationService:
 
     def _follow_bans(self) -> None:
         """End the roles from the invitations of excluded creators, and let their earlier guests reload without knocking."""
-        scopes, self._ban_scopes, rooms = self._ban_scopes, set(), self.sessions.rooms
-        for room in [*rooms.values()] if "" in scopes else [rooms[id] for id in sorted(scopes) if id in rooms]:
+        scopes, self._ban_scopes = self._ban_scopes, set()
+
+        def follow(room: Room) -> None:
             for id, guests in _guests_by_invitation(room).items():
                 if (exclusion := self.invitations.find_revocation(id)) is not None:
                     earlier = (guest.identity for guest in guests if guest.joined_at <= exclusion.at * 1000)
                     self.invitations.approve_present(id, earlier)
             self.end_revoked_roles(room)
+
+        self._visit_rooms([*self.sessions.index.with_guests] if "" in scopes else sorted(scopes), follow)
+
+    def _visit_rooms(self, names: list[str], visit: Callable[[Room], None]) -> None:
+        """Call `visit` for each of these rooms that is open, over several turns of the event loop if necessary."""
+
+        def step(name: str) -> None:
+            if (room := self.sessions.rooms.get(name)) is not None:
+                visit(room)
+                self.sessions.deliver_all()
+
+        self.sessions.turns.run(None, in_steps(names, step))
 
     def _end_standings(self, identity: str, scope: str, actor: Principal) -> None:
         """End the promotions and admissions of an identity in the rooms where it is absent. An empty `scope` is all rooms."""
@@ -573,8 +587,8 @@ class ModerationService:
             self.invitations.revoke_orphans(id)
             if id in self.sessions.rooms:
                 self._keep_seats(self.sessions.rooms[id])
-        for room in [*self.sessions.rooms.values()] if any(changed.values()) else ():  # guests may have been moved
-            self.end_revoked_roles(room)
+        if any(changed.values()):  # guests may have been moved
+            self._visit_rooms([*self.sessions.index.with_guests], self.end_revoked_roles)
 
     def close_room(self, room: Room, actor: Principal, reason: str = "") -> int:
         """Remove all participants and close the room. Return how many there were."""

@@ -6,10 +6,11 @@ from typing import Any
 
 import pytest
 
+from harness.inputs.crowd import count_instructions
 from harness.simulation.nodes import Cluster
 from harness.simulation.plane import SDP, Client, Refusal, Stage
 from palaver.admin.views import participant_view, room_view
-from palaver.node.metrics import signaling_metrics
+from palaver.node.metrics import anonymous_metrics, signaling_metrics
 from palaver.signaling.plane import SignalingPlane
 
 
@@ -45,6 +46,18 @@ def test_connection_with_data_counts_once_until_it_loses_its_section_or_a_peer_l
     assert counts(stage.plane) == (2, 1, {"anna": 1, "ben": 1, "carl": 0})
     ben.call("leave")
     assert counts(stage.plane) == (1, 0, {"anna": 0, "carl": 0})
+
+
+def test_cpu_cost_of_the_gauges_does_not_grow_with_rooms_that_can_have_no_connection() -> None:
+    def cost(rooms: int) -> int:
+        stage = Stage()
+        negotiate(stage.enter("anna"), stage.enter("ben"))
+        for number in range(rooms):
+            stage.enter(f"person{number}", room=f"room{number}")
+        assert counts(stage.plane)[0] == 1
+        return count_instructions(lambda: (signaling_metrics(stage.plane), anonymous_metrics(stage.plane)))
+
+    assert cost(100) < 1.1 * cost(10)
 
 
 def test_next_owner_knows_the_connections_with_data() -> None:

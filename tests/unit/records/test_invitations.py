@@ -6,6 +6,7 @@ from typing import Any, get_args
 
 import pytest
 
+from harness.inputs.crowd import count_instructions
 from harness.processes.settings import node_settings
 from harness.simulation.plane import Client, Refusal, Stage
 from palaver.ledger import MemoryBanStorage
@@ -195,6 +196,26 @@ def test_banned_guest_cannot_rejoin(stage: Stage, owner: Client) -> None:
     owner.call("kickUser", peer=anna.peer, ban={})
     with pytest.raises(Refusal, match="banned"):
         guest(stage, invitation, "anna")
+
+
+@pytest.mark.parametrize("cause", ["ban from all rooms", "revocation"])
+def test_cpu_cost_of_ending_a_guests_role_does_not_grow_with_the_rooms_without_guests(cause: str) -> None:
+    def cost(rooms: int) -> int:
+        stage = Stage()
+        for number in range(rooms):
+            stage.enter(f"person{number}", room=f"room{number}")
+        invitation = stage.enter("olga", role="owner").call("createInvitation", role="moderator")
+        anna = guest(stage, invitation, "anna")
+        stage.advance(0.1)
+        if cause == "revocation":
+            stage.plane.administration.revoke_invitation("room", invitation["id"], OPERATOR)
+        else:
+            stage.plane.administration.ban("olga", "", None, "", OPERATOR)
+        instructions = count_instructions(lambda: stage.advance(0.1))
+        assert stage.plane.sessions.rooms["room"].participants[anna.peer].role == "participant"
+        return instructions
+
+    assert cost(100) < 1.1 * cost(10)
 
 
 def test_create_invitation_repeated_with_the_same_key_returns_the_first_invitation(stage: Stage) -> None:
