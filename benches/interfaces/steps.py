@@ -277,7 +277,7 @@ REQUESTS: Final = (
     admin("closeRoom", "$it"),
     admin("ban", keep="ban", identity="$new", reason="Spam, wiederholt"),
     admin("liftBan"),
-    admin("createInvitation, large room", "$large", keep="invitation"),
+    admin("createInvitation, large room", "$large", keep="invitation", role="moderator"),
     admin("listInvitations, large room", "$large", TENFOLD),
     admin("revokeInvitation, large room", "$large"),
     admin("getRoom", "$small"),
