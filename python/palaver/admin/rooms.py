@@ -55,6 +55,8 @@ from palaver.signaling.admission import check_data
 
 SEARCH_BATCH: Final = 1000
 """Number of room names that a search compares before it yields to the event loop."""
+VIEW_BATCH: Final = 200
+"""Number of rooms that a list describes before it yields to the event loop."""
 FOR_LIVEKIT: Final = "forLiveKit"
 """Door argument of `openRoom` that gives a new room LiveKit's defaults."""
 ONLY_OPEN: Final = "onlyOpen"
@@ -142,7 +144,12 @@ class RoomsApi:
             begin = bisect_right(matches, query.cursor) if query.order == "name" else 0
             names, total = iter(matches[begin:]), sum(name in rooms for name in matches)
         page_keys, cursor = first_page(names, str, query.limit)
-        views = [self._view(name) for name in page_keys if name in rooms or prepared.get(name) is not None]
+        views: list[RoomView] = []
+        for start in range(0, len(page_keys), VIEW_BATCH):
+            if start:
+                await asyncio.sleep(0)
+            batch = page_keys[start : start + VIEW_BATCH]
+            views += [self._view(name) for name in batch if name in rooms or prepared.get(name) is not None]
         return RoomPage(views, cursor=cursor if query.order == "name" else None, total=total)
 
     def _names(self, query: RoomQuery, after: str) -> Iterator[str]:

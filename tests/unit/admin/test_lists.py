@@ -13,7 +13,7 @@ from harness.processes.settings import node_settings
 from harness.simulation.plane import Stage
 from palaver.admin import BansApi, RoomsApi
 from palaver.admin.operation import Operation, OperationCall
-from palaver.admin.rooms import SEARCH_BATCH, search_names
+from palaver.admin.rooms import SEARCH_BATCH, VIEW_BATCH, search_names
 from palaver.admin.schemas import Order, PageQuery
 from palaver.admin.views import page, room_sort_key
 from palaver.protocol.methods.prepared import PrepareRoom
@@ -117,6 +117,22 @@ def test_admin_api_paging_skips_no_entry_when_earlier_entries_are_removed() -> N
     first, cursor = page(["a", "b", "c", "d"], str, PageQuery(2))
     assert first == ["a", "b"]
     assert page(["c", "d"], str, PageQuery(2, cursor or "")) == (["c", "d"], None), "it was exactly a page"
+
+
+def test_long_page_of_rooms_yields_to_the_event_loop_and_omits_a_room_that_closes_meanwhile() -> None:
+    operator = Operator(0)
+    sessions = operator.stage.plane.sessions
+    names = [f"room{number:03}" for number in range(VIEW_BATCH + 2)]
+    for name in names:
+        operator.stage.enter(name, room=name)
+
+    async def list_while_closing() -> list[str]:
+        asyncio.get_running_loop().call_soon(sessions.close_room, sessions.rooms[names[-1]], "")
+        operation = next(each for each in operator.operations if each.id == "listRooms")
+        page = await operation.execute(OperationCall({}, operation.query(limit=1000), None))
+        return [room.id for room in page.rooms]
+
+    assert asyncio.run(list_while_closing()) == names[:-1]
 
 
 def test_admin_name_search_ignores_case_and_yields_to_the_event_loop() -> None:
