@@ -124,7 +124,7 @@ BENCHMARKS: Final = {
     "bench-interfaces": Benchmark(
         "time every API, command and client at 2,000 and 20,000 rooms, and show the worst first (needs node)",
         "-m benches.interfaces.interfaces",
-        4,
+        5,
         "--write",
     ),
     "bench-turn": Benchmark(

@@ -108,8 +108,13 @@ async def measure_step(site: Site, step: Step, idle_share: float) -> Cost:
     return Cost(max(deployment.cpu_seconds() - node - idle, 0.0), caller, deployment.take_stall(), idle)
 
 
+def summarize(samples: list[Cost]) -> Cost:
+    node, caller, stall, idle = zip(*samples, strict=True)
+    return Cost(median(node), median(caller), max(stall), median(idle))
+
+
 async def measure_size(rooms: int, nodes: int, rounds: int) -> dict[Step, Cost]:
-    """Return the median cost of each step."""
+    """Return the median CPU times and the longest stall of each step."""
     costs: defaultdict[Step, list[Cost]] = defaultdict(list)
 
     async def measure(site: Site, name: str, steps: Sequence[Step]) -> None:
@@ -127,7 +132,7 @@ async def measure_size(rooms: int, nodes: int, rounds: int) -> dict[Step, Cost]:
     for webhook_format, step in WEBHOOKS.items():
         async with running_deployment(nodes, webhook_format) as deployment:
             await measure(Site(deployment, rooms), "webhooks", [step])
-    return {step: Cost(*map(median, zip(*samples, strict=True))) for step, samples in costs.items()}
+    return {step: summarize(samples) for step, samples in costs.items()}
 
 
 def worst_first(results: list[Result]) -> list[Result]:
