@@ -380,6 +380,11 @@ class ReplicatedEntryStore(ReplicatedStore[VersionedEntry]):
     def find_by_hash(self, key_hash: int) -> VersionedEntry | None:
         return next(filter(None, (self._load(kind, key_hash) for kind in self._indexes)), None)
 
+    def ids(self, kind: str) -> list[str]:
+        """Return the sorted ids of the active entries, without the cost of looking up each entry."""
+        self._expire(self._wall())
+        return [*self._ids.get(kind, SortedKeys())]
+
     def after(self, kind: str, id: str = "") -> Iterator[VersionedEntry]:
         """Yield the active entries with ids greater than `id`, sorted by id.
 

@@ -13,7 +13,7 @@ import math
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import partial
-from itertools import chain, islice
+from itertools import chain, filterfalse, islice
 from typing import Final, Protocol
 
 import msgspec
@@ -330,8 +330,9 @@ class RuleStore:
     def withdraw_from_closed(self, identity: str, scope: str, author: str) -> None:
         """End the promotion and the admissions of an identity in the records of closed rooms. An empty `scope` is all rooms."""
         encoded = msgspec.msgpack.encode(identity)
-        for id in [scope] if scope else [entry.id for entry in self.store.after(LOCK_KIND) if encoded in entry.body]:
-            if id not in self.sessions.rooms and not id.startswith(REGISTRY):
+        for id in filterfalse(self.sessions.rooms.__contains__, [scope] if scope else self.store.ids(LOCK_KIND)):
+            may_name = scope or ((entry := self.store.get(LOCK_KIND, id)) is not None and encoded in entry.body)
+            if may_name and not id.startswith(REGISTRY):
                 self._withdraw_from_record(id, {identity}, author)
 
     def _withdraw_from_record(self, id: str, identities: set[str], author: str) -> None:

@@ -17,6 +17,8 @@ from palaver.admin.rooms import SEARCH_BATCH, VIEW_BATCH, search_names
 from palaver.admin.schemas import Order, PageQuery
 from palaver.admin.views import page, room_sort_key
 from palaver.protocol.methods.prepared import PrepareRoom
+from palaver.records.rule_store import LOCK_KIND
+from palaver.rooms.rule_values import PreparedRoomSettings
 from palaver.signaling.administration import OPERATOR
 
 LIMITS = {"requests_per_second": 10**6, "request_burst": 10**6}
@@ -80,6 +82,18 @@ def test_cpu_cost_of_a_page_of_rooms_does_not_grow_with_the_prepared_rooms_that_
             operator.stage.plane.prepared.prepare(PrepareRoom(id=name))
         assert [room.id for room in operator.page("listRooms", limit=3).rooms] == ["large", "m", "room0"]
         return count_instructions(lambda: operator.page("listRooms", limit=5))
+
+    assert cost(120) < 1.2 * cost(12)
+
+
+def test_cpu_cost_of_a_ban_from_all_rooms_does_not_grow_with_the_records_of_open_rooms() -> None:
+    def cost(size: int) -> int:
+        stage = Stage()
+        for number in range(size):
+            stage.plane.prepared.open(f"room{number}", PreparedRoomSettings({"a": "b"}, wait_seconds=300), 300)
+        stage.advance(2)
+        assert len(stage.plane.prepared.rule_store.store.ids(LOCK_KIND)) == size
+        return count_instructions(lambda: stage.plane.administration.ban("eve", "", None, "", OPERATOR))
 
     assert cost(120) < 1.2 * cost(12)
 
