@@ -29,12 +29,12 @@ export class Heartbeat {
    * Call `send` every `intervalMs`, and earlier on a quiet socket; it returns the number of bytes that may be ahead of the heartbeat. Call
    * `onTimeout` whenever no message follows a heartbeat in time.
    */
-  start(intervalMs: number, send: () => number, onTimeout: (timeoutMs: number) => void, rttMs: () => number): void {
+  start(intervalMs: number, send: (mayWait: boolean) => number, onTimeout: (timeoutMs: number) => void, rttMs: () => number): void {
     this.stop();
     let sentAt = performance.now();
     this.#probe = (timeoutMs = TIMEOUT_MS) => {
       sentAt = performance.now();
-      const uploadMs = send() / SLOW_LINE_RATE;
+      const uploadMs = send(timeoutMs >= TIMEOUT_MS) / SLOW_LINE_RATE;
       if (timeoutMs < TIMEOUT_MS) this.#cancelTimeout?.();
       else if (this.#cancelTimeout) return;
       const expire = () => {

@@ -767,7 +767,7 @@ export class Palaver extends Emitter<ClientEvents> {
     this.#sentMessages.followResume(reply.you.lastMessage, reply.room.chat);
     if (this.#credentials.isDue) void this.#credentials.renew(this); // `setToken` was called while the join was in flight
     const onTimeout = (timeoutMs: number) => this.#onSilence(timeoutMs === NETWORK_CHANGED_MS);
-    this.#heartbeat.start(reply.session.pingMs, () => this.#sendHeartbeat(), onTimeout, () => this.rttMs ?? 0);
+    this.#heartbeat.start(reply.session.pingMs, (mayWait) => this.#sendHeartbeat(mayWait), onTimeout, () => this.rttMs ?? 0);
     this.#absentPeers.report();
     // A node of release 0.8 does not say whether its snapshot is complete.
     const mayLack = resumed && !Array.isArray(reply.missed) && reply.mayLackMessages !== false;
@@ -789,12 +789,13 @@ export class Palaver extends Emitter<ClientEvents> {
   }
 
   /** Send a heartbeat. Return the size of the unanswered requests, which may still be ahead of the heartbeat, in bytes. */
-  #sendHeartbeat(): number {
+  #sendHeartbeat(mayWait: boolean): number {
     const [sentAt, bytesAhead] = [performance.now(), this.#requests.sent.reduce((sum, { bytes }) => sum + bytes, 0)];
-    this.call("heartbeat", { t: Date.now(), rttMs: this.rttMs ?? undefined, seqSeen: this.#seq }).then(
-      ({ serverTime, nodes }) => {
+    const timestamp = Date.now();
+    this.call("heartbeat", { t: timestamp, rttMs: this.rttMs ?? undefined, seqSeen: this.#seq, mayWait }).then(
+      ({ t, serverTime, nodes }) => {
         if (nodes) this.#route.setClusterUrls(nodes);
-        this.rttMs = Math.round(performance.now() - sentAt);
+        this.rttMs = Math.max(0, Math.round(performance.now() - sentAt - (t - timestamp))); // the node adds its wait to `t`
         this.#heartbeat.wasMissed = false;
         if (this.#credentials.needsIceServers(this.iceServers, serverTime / 1000) || this.#credentials.isDue) void this.#credentials.renew(this);
       },

@@ -446,6 +446,8 @@ export interface Heartbeat {
   t: number;
   rttMs?: number | null | undefined;
   seqSeen?: number | null | undefined;
+  /** Whether the node may answer at its next tick, and add the wait to `t`. */
+  mayWait?: boolean | undefined;
 }
 
 export interface HeartbeatResult {
@@ -2084,7 +2086,7 @@ export interface Verbs {
   leave: { params: Leave; result: Empty };
   /** Close the socket and keep the session for the grace period. */
   disconnect: { params: Disconnect; result: DisconnectResult | Empty };
-  /** Keep the session alive, compare clocks, and acknowledge events. The node drops events that everybody has acknowledged. */
+  /** Keep the session alive, compare clocks, and acknowledge events. The node drops events that everybody has acknowledged. With `mayWait`, a busy node answers at its next tick, and adds the wait to `t`. */
   heartbeat: { params: Heartbeat; result: HeartbeatResult };
   /** Keep peers in the call who have lost their node, but not their connection to you. */
   keepPeers: { params: KeepPeers; result: KeepPeersResult };

@@ -121,7 +121,7 @@ def _producer_id(seat: int, kind: str) -> str:
 def _reports(seat: int) -> Iterator[Routine]:
     """Yield heartbeats and quality reports. The seats of a call send at different times."""
     offset = seat * 0.382 % 1
-    heartbeat = _request(seat, "heartbeat", t=_TIMESTAMP_MS, rttMs=20, seqSeen=SEEN_NUMBER)
+    heartbeat = _request(seat, "heartbeat", t=_TIMESTAMP_MS, rttMs=20, seqSeen=SEEN_NUMBER, mayWait=True)
     yield Routine(heartbeat, HEARTBEAT_SECONDS, (offset * HEARTBEAT_SECONDS,), silence=SILENCE_SECONDS)
     yield Routine(_quality_report(seat), QUALITY_SECONDS, (offset * QUALITY_SECONDS,))
 

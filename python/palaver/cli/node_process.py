@@ -250,8 +250,10 @@ class HeapTrimmer:
     async def run(self) -> None:
         import asyncio
 
+        from palaver.ticks import next_tick
+
         for number in count(1):
-            await asyncio.sleep(TRIM_CHECK_SECONDS)
+            await next_tick(TRIM_CHECK_SECONDS)
             self.check()
             with suppress(OSError):  # no file descriptor is left for reading /proc
                 for _ in self._pools.unpark() if self._pools.is_needed else ():

@@ -544,10 +544,11 @@ class Session:
         """Send a heartbeat. Raise RequestTimeout if no answer arrives within `seconds`."""
         rtt = None if self.rtt_seconds is None else round(self.rtt_seconds * 1000)
         # The node's fast path takes only integers.
-        params = {"t": int(time.time() * 1000), "rttMs": rtt, "seqSeen": self.last_seq}
-        sent = time.monotonic()
+        timestamp, sent = int(time.time() * 1000), time.monotonic()
+        params = {"t": timestamp, "rttMs": rtt, "seqSeen": self.last_seq, "mayWait": True}
         reply = await self.call_now("heartbeat", params, seconds=seconds)
-        self.rtt_seconds, self._has_missed_heartbeat = time.monotonic() - sent, False
+        waited = (reply.get("t", timestamp) - timestamp) / 1000
+        self.rtt_seconds, self._has_missed_heartbeat = max(0.0, time.monotonic() - sent - waited), False
         if "nodes" in reply:
             self._nodes.set_cluster_urls(reply["nodes"])
         node_time = reply.get("serverTime", 0) / 1000

@@ -1938,9 +1938,15 @@ def room_hint(start: bytes, path: str) -> str | None:
 class SocketPoller:
     """Poll of SocketStreams, which is a reader of the event loop as long as it has any."""
 
+    defers_routine: bool
+    """Whether routine frames wait, in the streams that allow it. They then need regular calls of ``deliver_routine``."""
+
     def __new__(cls, event_loop: AbstractEventLoop, /) -> Self: ...
     def descriptors(self) -> list[int]:
         """Return the descriptors of all started streams."""
+
+    def deliver_routine(self, seconds: float, /) -> bool:
+        """Pass waiting frames to their protocols for about ``seconds``, oldest first. Return whether none are left."""
 
 @disjoint_base
 class SocketStream:
@@ -1949,6 +1955,10 @@ class SocketStream:
     The subclass must have ``_protocol_failed(error)``, which gets an exception of the protocol after the stream was aborted.
     If TLS fails, ``connection_lost`` gets a CoreError with the reason, by OpenSSL's name if there is one.
     """
+
+    defers_routine: bool
+    """Whether the stream carries a WebSocket whose heartbeats and reports may wait for the poller's ``deliver_routine``. Any
+    other data end the wait, so the order holds."""
 
     def __new__(
         cls,
@@ -1966,6 +1976,10 @@ class SocketStream:
     @property
     def descriptor(self) -> int:
         """Descriptor of the socket, or -1 after ``connection_lost``."""
+
+    @property
+    def has_routine(self) -> bool:
+        """Whether routine frames wait. The socket must not move to another process meanwhile."""
 
     @property
     def is_handshaking(self) -> bool: ...

@@ -230,7 +230,8 @@ class DoorWebSocket(WebSocketConnection):
             self._heartbeat_timer = loop.call_later(remaining, self._check_silence)
         else:
             self._reader.take_activity()
-            self.ping()
+            if self.is_open:
+                self._ping(is_urgent=False)
             self._heartbeat_timer = loop.call_later(HEARTBEAT_SECONDS / 2, self._check_pong)
 
     def _check_pong(self) -> None:

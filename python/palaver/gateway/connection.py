@@ -305,6 +305,7 @@ class WebSocketConnection(Outbox):
         "_close_code",
         "_excess_bytes",
         "_is_end_reported",
+        "_is_established",
         "_is_reading_paused",
         "_is_transport_blocked",
         "_next_keepalive",
@@ -373,6 +374,7 @@ class WebSocketConnection(Outbox):
         """Whether the state is OPEN. Stored separately for speed, because every message reads it."""
         self._close_code = ABNORMAL
         self._is_end_reported = False  # `disconnected` was called
+        self._is_established = False
         self._is_transport_blocked = False  # the transport still buffers part of the last write
         self._is_reading_paused = False  # by `pause_reading`; `is_slow` pauses the socket, too
         self._excess_bytes = 0
@@ -463,7 +465,7 @@ class WebSocketConnection(Outbox):
     def hand_over(self, transfer: Callable[..., bool], *, with_tls: bool = False) -> bool:
         """Hand the socket over to another process by calling `transfer(descriptor)`. Return False if the socket must stay.
 
-        A socket must stay if this process has state that cannot be transferred: part of a frame, unsent data, or TLS.
+        A socket must stay if this process has state that cannot be transferred: unhandled or unsent data, or TLS.
         `with_tls` lets a worker's socket with TLS 1.3 move, too, by calling `transfer(descriptor, TLS state)`.
         """
         tls = self.tls if with_tls else None
@@ -475,6 +477,7 @@ class WebSocketConnection(Outbox):
             or self.queued_bytes
             or self._transport.get_protocol() is not self._reader
             or not self._reader.is_between_messages
+            or (isinstance(self._transport, SocketTransport) and self._transport.has_routine)
             or not (transfer(self.descriptor) if tls is None else tls.move(partial(transfer, tls.descriptor)))
         ):
             return False
@@ -562,17 +565,24 @@ class WebSocketConnection(Outbox):
             self._auth_deadline = now + seconds  # the token may be in a message that this node has not handled yet
         if now >= self._next_keepalive:
             self._next_keepalive = now + self.keepalive_seconds
-            if self.accepts_keepalives and self._reader.is_binary_known and self.authenticated:
-                self.set_keepalives(True)
+            if not self._is_established and self.authenticated and self._reader.is_binary_known:
+                self._is_established = True  # not at the start, so that the set-up of a call neither waits nor pays
+                self.set_keepalives(self.accepts_keepalives)
+                self.defer_routine()
             is_alive = self._reader.take_activity() or self._is_reading_paused
             self._silent_checks = 0 if is_alive else self._silent_checks + 1
             match keepalive_action(self._silent_checks):
                 case KeepaliveAction.PING:
-                    self._ping()
+                    self._ping(is_urgent=False)
                 case KeepaliveAction.CLOSE:
                     self.close(CloseCode.NO_PONG, "no data received for 2.5 ping intervals")
                     return None
         return self._next_keepalive if self.authenticated else min(self._next_keepalive, self._auth_deadline)
+
+    def defer_routine(self) -> None:
+        """Let the client's heartbeats, pings and reports wait for the tick, whenever the gateway has many connections."""
+        if isinstance(self._transport, SocketTransport):
+            self._transport.defers_routine = True
 
     def pause_reading(self) -> None:
         """Stop reading from the socket, because earlier messages still wait or the node recovers from a stall."""
@@ -734,10 +744,11 @@ class WebSocketConnection(Outbox):
             self._is_end_reported = True
             self._table.report_end(self, self._close_code)
 
-    def _ping(self) -> None:
+    def _ping(self, *, is_urgent: bool = True) -> None:
+        """Send a ping. A pong repeats its payload, and only an empty pong may wait for the tick."""
         self._reader.awaits_pong = True
         self._table.counters.pings_out += 1
-        self.push_frame(control_frame(PING))
+        self.push_frame(control_frame(PING, b"?" if is_urgent else b""))
 
 
 def encode_dict(connection: Connection, message: object) -> bytes:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
+import time
 from collections import deque
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
@@ -22,6 +24,7 @@ from palaver.settings import GatewaySettings
 from palaver.settings.addresses import limit_key
 from palaver.signaling.message import RateLimiter
 from palaver.signaling.ports import Connection
+from palaver.ticks import TICK_SECONDS, seconds_until_tick
 from palaver.timeouts import timeout_after
 
 log = logging.getLogger("palaver.gateway")
@@ -38,13 +41,17 @@ HEAD_BYTES_PER_TURN = 256 * 1024
 MIN_HEAD_BYTES = 2048
 """Size that a smaller request head counts as, in bytes, because every request has a fixed cost."""
 MAX_TICK_SECONDS = 0.25
-"""Maximum interval between two checks of the deadlines, in seconds."""
+"""Upper limit of the interval that the shortest timeout allows between two checks of the deadlines, in seconds."""
+EMPTY_TICKS = 4
+"""Number of such intervals for which a table without connections sleeps. Sockets in their TLS handshake still have deadlines."""
 MAX_TICK_SECONDS_WHEN_BUSY = 0.02
-"""Interval between two checks of the deadlines on a node with thousands of connections, in seconds. Shorter intervals batch less
-work, so that clients wait less: with 15,000 idle clients, 0.2 ms instead of 1 to 3 ms. On a node with few connections they would
-only cost CPU time, 7 ms per second."""
-BUSY_CONNECTIONS = 500
-"""Number of connections above which the gateway checks deadlines more often, in proportion, to keep each check short."""
+"""Shortest interval of the tick with default settings, which a gateway with very many connections has, in seconds."""
+BUSY_CONNECTIONS = 3000
+"""Number of connections above which the gateway ticks more often, in proportion, to keep each tick short."""
+MIN_DEFERRING_CONNECTIONS = 64
+"""Number of connections from which routine requests wait for the tick. With fewer, a tick would hardly find two requests."""
+ROUTINE_SLICE_SECONDS = 0.001
+"""Time after which routine requests yield to the other work of the event loop, in seconds."""
 QUIET_SECONDS = 2.2
 """Time without a message after which a client gets a keepalive notification, in seconds. The notification is at most one tick
 late, and so saves the heartbeat that clients send after 2.5 s: a wake-up, a read and a write of its own."""
@@ -202,6 +209,8 @@ class ConnectionTable:
         """Function that returns why the node serves no request at any entrance, or None."""
         self.sends_keepalives: Callable[[], bool] = lambda: False
         """Function that returns whether quiet clients get keepalive notifications, which belong to the signaling protocol."""
+        self.may_defer_routine = False
+        """Whether the handler speaks the node's protocols, whose routine requests may wait for the tick."""
         self.closing = False
         self.draining = False
         self.is_write_blocked = False
@@ -228,6 +237,9 @@ class ConnectionTable:
         """Size of the request heads that were parsed in this turn of the event loop."""
         self._waiting_heads: deque[tuple[int, Callable[[], None]]] = deque()
         self._timer: asyncio.TimerHandle | None = None
+        self._due_at = 0.0
+        self._is_asleep = self._is_flush_postponed = False
+        self._next_slice: asyncio.Handle | None = None
         self._empty = asyncio.Event()
         self._tracebacks = RateLimiter(rate=1.0, burst=10.0)
 
@@ -246,29 +258,58 @@ class ConnectionTable:
             table.reconfigure(settings)
 
     def stop(self) -> None:
-        if self._timer is not None:
-            self._timer.cancel()
-            self._timer = None
+        for handle in self._timer, self._next_slice:
+            if handle is not None:
+                handle.cancel()
+        self._timer = self._next_slice = None
+        if self._is_flush_postponed:
+            self._flush_soon()
 
-    def tick(self) -> None:
-        """Process expired deadlines, and send keepalives. Called by the timer, and by tests that move the clock."""
+    def tick(self, due_at: float = math.inf) -> None:
+        """Handle routine requests and expired deadlines, and send keepalives. Called by the timer, and by tests."""
+        if self.poller is not None and self._next_slice is None:
+            self.poller.defers_routine = self.may_defer_routine and len(self.sockets) >= MIN_DEFERRING_CONNECTIONS
+            self._deliver_routine(self.poller, due_at, self.outboxes.messages_out)
         now = self.clock()
         self.outboxes.send_keepalives(now, QUIET_SECONDS, KEEPALIVE_FRAMES if self.sends_keepalives() else None)
         self.wheel.advance(now)
         if self.on_tick is not None:
             self.on_tick(now)
 
+    def _deliver_routine(self, poller: SocketPoller, due_at: float, messages_out: int) -> None:
+        """Handle a slice of the routine requests. On a busy event loop, the slice is as long as its wait, so that it keeps up.
+
+        All slices share one replication and one write, unless other work has queued a message since the count `messages_out`.
+        """
+        self._next_slice, seconds = None, max(ROUTINE_SLICE_SECONDS, time.monotonic() - due_at)
+        if self.outboxes.messages_out != messages_out:
+            self.flush()
+        if not poller.deliver_routine(seconds):
+            count = self.outboxes.messages_out
+            self._next_slice = self.loop.call_soon(self._deliver_routine, poller, time.monotonic(), count)
+        elif self._is_flush_postponed:
+            self._flush_soon()
+
     def _on_timer(self) -> None:
+        due_at = self._due_at
         self._schedule_tick()
-        self.tick()
+        self.tick(due_at)
 
     def _schedule_tick(self) -> None:
-        delay = self._tick_seconds * BUSY_CONNECTIONS / max(BUSY_CONNECTIONS, len(self.sockets))
-        self._timer = self.loop.call_later(max(delay, self.wheel.tick), self._on_timer)
+        self._is_asleep = not (self.sockets or self.half_open)
+        ticks = max(1, math.ceil(len(self.sockets) / BUSY_CONNECTIONS))
+        interval = min(max(TICK_SECONDS / ticks, self.wheel.tick), self._tick_seconds)
+        delay = seconds_until_tick(EMPTY_TICKS * self._tick_seconds if self._is_asleep else interval)
+        self._timer, self._due_at = self.loop.call_later(delay, self._on_timer), time.monotonic() + delay
+
+    def _wake(self) -> None:
+        if self._is_asleep and self._timer is not None:
+            self._timer.cancel()
+            self._schedule_tick()
 
     def _flush_soon(self) -> None:
         """Schedule `flush` at the end of this loop turn, after all received data was processed."""
-        self.loop.call_soon(self.flush)
+        self.loop.call_soon(self.flush, True)
 
     def read_deferred(self) -> None:
         """Process the client data that was buffered while the node recovered from a stall, and resume reading the sockets."""
@@ -276,7 +317,11 @@ class ConnectionTable:
         for reader, data in deferred.items():
             reader.feed_deferred(data)
 
-    def flush(self) -> None:
+    def flush(self, may_postpone: bool = False) -> None:
+        """Write the queued frames. With `may_postpone`, leave that to the slices of routine requests while these run."""
+        self._is_flush_postponed = may_postpone and self._next_slice is not None
+        if self._is_flush_postponed:
+            return
         self.is_write_blocked = self.may_write is not None and not self.may_write()
         if self.is_write_blocked:
             return
@@ -302,6 +347,7 @@ class ConnectionTable:
         """Register a socket that `half_open_counts` has admitted."""
         self.half_open.add(entry)
         self.wheel.set(entry, deadline)
+        self._wake()
 
     def has_spare_half_open(self, address: str | None = None) -> bool:
         """Return whether at most half of the allowed half-open sockets are in use, in total and, if given, for an address."""
@@ -376,6 +422,7 @@ class ConnectionTable:
         self.counters.connections_open += 1
         self.counters.connections_total += 1
         self.wheel.set(socket, first_deadline)
+        self._wake()
 
     def replace(self, old: Socket, new: Socket, first_deadline: float) -> None:
         """Replace a connection by its successor on the same socket."""

@@ -35,6 +35,7 @@ from palaver.storage.disk_threads import DiskThreads
 from palaver.storage.file_owner import explain_file_error
 from palaver.storage.unreadable import logging_set_aside
 from palaver.tasks import cancel_and_wait, run_in_daemon_thread
+from palaver.ticks import next_tick
 from palaver.timeouts import timeout_after
 
 log = logging.getLogger(__name__)
@@ -122,6 +123,7 @@ class ClusterMember:
         self._view_directory = None if directory is None else directory.absolute() / "view"
         self._driver_thread = DiskThreads(self._view_directory or "")
         """Thread that starts and closes the driver in this order, also if the wait for the start was cancelled."""
+        self._announced_vitals: Vitals | None = None
         self.driver = ClusterDriver(
             self.keeper.keys,
             cluster=self.keeper.cluster,
@@ -460,7 +462,7 @@ class ClusterMember:
 
     async def _send_heartbeats(self) -> None:
         while True:
-            await asyncio.sleep(HEARTBEAT_SECONDS)
+            await next_tick(HEARTBEAT_SECONDS)
             self._send_heartbeat()
 
     def _send_heartbeat(self) -> None:
@@ -482,7 +484,10 @@ class ClusterMember:
 
     def _announce_vitals(self) -> None:
         vitals = self._vitals()
-        self.driver.set_vitals(load=min(max(vitals.load, 0), 1_000), sessions=vitals.sessions, draining=vitals.draining)
+        if vitals != self._announced_vitals:  # the call waits for the gossip thread
+            load = min(max(vitals.load, 0), 1_000)
+            self.driver.set_vitals(load=load, sessions=vitals.sessions, draining=vitals.draining)
+            self._announced_vitals = vitals
 
     async def _refresh_seeds(self, lookup: Awaitable[Sequence[Address]]) -> None:
         """Resolve the seeds repeatedly, because names and files can change."""

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import logging
 import time
 from typing import Final
@@ -12,6 +11,7 @@ from palaver.node.gossip_membership import GossipMembership
 from palaver.node.membership import Membership
 from palaver.settings import LiveSettings
 from palaver.settings.remarks import TWO_MACHINES_REFUSE
+from palaver.ticks import next_tick
 
 log = logging.getLogger(__name__)
 
@@ -52,7 +52,7 @@ async def warn_of_two_machines(settings: LiveSettings, cluster: Membership, room
         return
     size = ClusterSize()
     while True:
-        await asyncio.sleep(CHECK_SECONDS)
+        await next_tick(CHECK_SECONDS)
         if settings.tree.rooms.partition == "refuse":
             machines = len(rooms.router.majority.consensus.candidates)
             misses_machine = machines == 2 and _misses_machine(cluster, rooms)

@@ -23,12 +23,15 @@ if TYPE_CHECKING:
 
 SAMPLE_SECONDS: Final = 1.0
 """Interval at which CPU times and the counters of the media engine are read, in seconds."""
+IDLE_SAMPLE_SECONDS: Final = 3.0
+"""Interval of these readings while the node has no rooms and less than LOW_LOAD_PERCENT, in seconds."""
+LOW_LOAD_PERCENT: Final = 10
 TIMER_SLACK_SECONDS: Final = 0.005
 """Delay of a timer that also occurs in an idle process, in seconds."""
-SATURATED_SECONDS: Final = 0.07
-"""Interval of the timer from which the event loop counts as fully used, in seconds."""
-LATE_SECONDS: Final = 0.25
-"""Interval of the timer from which the event loop counts as behind, in seconds."""
+SATURATED_SECONDS: Final = 0.02
+"""Delay of the timer from which the event loop counts as fully used, in seconds."""
+LATE_SECONDS: Final = 0.2
+"""Delay of the timer from which the event loop counts as behind, in seconds."""
 MIN_DROPS_PER_SECOND: Final = 10
 """Rate of datagrams that the kernel drops from which the operator is told. Codecs conceal a few."""
 MAX_BACKGROUND_LOAD: Final = 0.5
@@ -113,14 +116,14 @@ def media_causes(before: Totals, after: Totals) -> list[ReportedCause]:
 def measure_pressure(
     roster: NodeRoster | None,
     *,
-    elapsed: float,
+    delay: float,
     has_waiting_connections: bool,
     is_media_overloaded: bool,
     memory: float,
 ) -> NodePressure:
     """Combine a node's own measurements with those of its members.
 
-    `elapsed` is the time since the previous tick of the node's timer, in seconds. A node without a cluster has no `roster`.
+    `delay` is the time by which the node's tick is late, in seconds. A node without a cluster has no `roster`.
     """
     has_lost_node = does_member_delay = False
     if roster is not None:
@@ -130,8 +133,8 @@ def measure_pressure(
         has_lost_node = roster.expects_resumes()
         does_member_delay = any(status.delays_resumes for status in statuses)
     return NodePressure(
-        is_saturated=elapsed >= SATURATED_SECONDS,
-        is_late=elapsed >= LATE_SECONDS,
+        is_saturated=delay >= SATURATED_SECONDS,
+        is_late=delay >= LATE_SECONDS,
         has_waiting_connections=has_waiting_connections,
         has_lost_node=has_lost_node,
         does_member_delay_resumes=does_member_delay,
@@ -143,9 +146,8 @@ def measure_pressure(
 class LoadSampler:
     """Source of a node's load. Must be created after the node has started, and be used only on the thread of its event loop."""
 
-    def __init__(self, node: NodeParts, tick_seconds: float) -> None:
+    def __init__(self, node: NodeParts) -> None:
         self._node = node
-        self._tick_seconds = tick_seconds
         self._quotas = CpuQuotas()
         self._stalled_seconds = 0.0
         self._totals = self._read_totals()
@@ -157,12 +159,15 @@ class LoadSampler:
         self._memory.read(0)
         self._update_recording_capacity()
 
-    def record_tick(self, elapsed: float) -> None:
-        """Update load and admission after a timer of `tick_seconds` has fired, `elapsed` seconds after the previous one."""
+    def record_tick(self, elapsed: float, planned: float, *, is_idle: bool) -> None:
+        """Update load and admission after a timer of `planned` seconds has fired, `elapsed` seconds after the previous one."""
         node = self._node
         sessions, gateway = node.plane.sessions, node.gateway
-        self._stalled_seconds += stalled_seconds(elapsed, self._tick_seconds)
-        node.plane.update_pressure(self._pressure(elapsed))
+        self._stalled_seconds += stalled_seconds(elapsed, planned)
+        pressure = self._pressure(elapsed - planned)
+        node.plane.update_pressure(pressure)
+        if pressure.is_saturated or node.plane.is_behind or node.plane.admission.overload or node.plane.admission.joins:
+            node.pacer.hurry()
         node.load.record_overload(bool(node.plane.admission.overload), elapsed)
         if node.rooms is not None:
             node.rooms.router.roster.set_status(
@@ -175,7 +180,8 @@ class LoadSampler:
                 "connections": len(gateway.table.sockets) / gateway.settings.max_connections,
             }
         )
-        if time.monotonic() - self._totals.wall >= SAMPLE_SECONDS:
+        is_low = is_idle and node.load.current.percent < LOW_LOAD_PERCENT
+        if time.monotonic() - self._totals.wall >= (IDLE_SAMPLE_SECONDS if is_low else SAMPLE_SECONDS):
             before, self._totals = self._totals, self._read_totals()
             shares = used_shares(before, self._totals, usable_cores(), node.live.media.max_bits_per_second)
             node.load.record_rates(shares, self._totals.wall - before.wall)
@@ -214,11 +220,11 @@ class LoadSampler:
             },
         )
 
-    def _pressure(self, elapsed: float) -> NodePressure:
+    def _pressure(self, delay: float) -> NodePressure:
         node = self._node
         return measure_pressure(
             None if node.rooms is None else node.rooms.router.roster,
-            elapsed=elapsed,
+            delay=delay,
             has_waiting_connections=node.gateway.take_backlog(),
             is_media_overloaded=self._totals.is_media_overloaded,
             memory=node.load.shares["memory"],

@@ -10,7 +10,7 @@ import socket
 import time
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack, ExitStack, nullcontext
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -26,13 +26,15 @@ from palaver.node.membership import Membership
 from palaver.node.port_retries import check_gossip_port
 from palaver.node.reload import ReloadContext
 from palaver.node.shared_port import SharedPort
+from palaver.node.tick_pacer import SETTLING_SECONDS
 from palaver.node.voter import load_voter
-from palaver.node.wiring import TICK_SECONDS as TICK_SECONDS
 from palaver.node.wiring import NodeComponents, log_failure
 from palaver.settings import Settings, Worker
 from palaver.storage.disk_access import GIVE_UP_SECONDS, HANG_SECONDS, DiskTimeoutError
 from palaver.storage.disk_threads import DiskThreads
 from palaver.tasks import await_shielded, cancel_and_wait
+from palaver.ticks import TICK_SECONDS as TICK_SECONDS
+from palaver.ticks import next_tick
 from palaver.webhooks.callbacks import ApplicationCallbacks
 
 if TYPE_CHECKING:
@@ -42,9 +44,13 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 CATCH_UP_SECONDS: Final = 0.25
-"""Interval at which a node looks for other workers' changes in the shared file and for a corrected clock, in seconds."""
+"""Longest interval at which a node with clients looks for other workers' stored changes and a corrected clock, in seconds."""
+IDLE_SECONDS: Final = 0.9
+"""Time after which an idle node ticks its parts although no timer is due and no member has sent anything, in seconds."""
 QUICK_CLOSE_SECONDS: Final = 0.2
 """Timeout for closing handshakes after a drain or a second stop signal, in seconds."""
+TWIN_SECONDS: Final = 0.5
+"""Interval at which a node checks whether another process claims its place, in seconds."""
 RESTART_SECONDS: Final = 1.0
 """Minimum time from a displacement to the restart, in seconds, which bounds the rate of restarts."""
 REPLACEMENT_SECONDS: Final = 30.0
@@ -140,6 +146,7 @@ class SignalingNode:
         self._http_address: tuple[str, int] | None = None
         self._drain_seconds: float | None = None
         self._closes_quickly = False
+        self._catch_up_at = 0.0
         self._delivery_seconds = math.inf
         self._continued_rooms = frozenset[str]()
         self._isolate = cache(_ErrorBoundary)
@@ -252,6 +259,7 @@ class SignalingNode:
             voter = await self._open_voter(self.cluster)
             await self.cluster.start()
             self.rooms.start(self.cluster, self.plane, self.gateway, parts.admin.handle_request, voter)
+            self.rooms.router.on_link_change = partial(parts.pacer.hurry, SETTLING_SECONDS)
             parts.turn.join_cluster()
             parts.tasks.start(self._give_way_to_twin(self.cluster), "displacement")
             parts.tasks.start(warn_of_two_machines(parts.live, self.cluster, self.rooms), "cluster size")
@@ -261,7 +269,7 @@ class SignalingNode:
             await start_event_delivery(self.webhooks, parts.admin.events, self.rooms, parts.other_nodes)
             if (worker := parts.worker) and worker.in_web_server and (state_dir := self.settings.node.state_dir):
                 parts.tasks.start(adopt_stopped_workers(self.webhooks, Path(state_dir)), "former workers")
-        parts.tasks.start(self._run_timers(LoadSampler(parts, TICK_SECONDS)), "session timers")
+        parts.tasks.start(self._run_timers(LoadSampler(parts)), "session timers")
         parts.tasks.start(self.recorders.run(), "recorders")
         parts.tasks.start(parts.engine_switch.run(), "engine switch")
         parts.tasks.start(parts.address_watcher.run(), "address watcher")
@@ -298,7 +306,7 @@ class SignalingNode:
                 await self._drain_for_twin(cluster)
                 restart_seconds = REPLACEMENT_SECONDS
             else:
-                await asyncio.sleep(CATCH_UP_SECONDS)
+                await next_tick(TWIN_SECONDS)
         self.health.log_issues()
         await asyncio.gather(self.gateway.drain(0.0), asyncio.sleep(restart_seconds))
         self.on_restart_needed()
@@ -531,37 +539,57 @@ class SignalingNode:
                 sessions.close_room(room, "the node shuts down", is_final=False)
                 sessions.turns.finish_operation(room.id)
 
+    def _is_idle(self) -> bool:
+        """Return whether the node has no clients, no rooms, and no replicas or media of other nodes' rooms."""
+        has_duties = self.rooms is not None and (self.rooms.router.replicas or self.rooms.hosted_media)
+        return not (self.gateway.table.sockets or self.plane.sessions.rooms or has_duties)
+
     async def _run_timers(self, sampler: LoadSampler) -> None:
-        parts, plane, rooms, isolate = self._parts, self.plane, self.rooms, self._isolate
-        before = catch_up_at = time.monotonic()
+        """Tick all parts. An idle node mostly just measures its lag and checks for a stall."""
+        pacer, rooms, isolate = self._parts.pacer, self.rooms, self._isolate
+        ticked_at = time.monotonic()
+        pacer.hurry(0.0 if rooms is None else SETTLING_SECONDS)
         while True:
-            await asyncio.sleep(TICK_SECONDS)
-            now = time.monotonic()
-            elapsed, before = now - before, now
+            elapsed, planned = await pacer.wait(is_idle=self._is_idle())
+            now, is_idle = time.monotonic(), self._is_idle()
             with isolate("load"):
-                plane.admission.update_shedding(self.lag.record_tick(elapsed))
-                sampler.record_tick(elapsed)
-            with isolate("stall check"):
-                if rooms is None or rooms.router.may_read():
-                    with isolate("sessions"):
-                        plane.sessions.advance(now)
-                    with isolate("joins"):
-                        plane.messages.finish_waiting_joins()
-                    with isolate("agents"):
-                        parts.agents.tick()
-            if rooms is not None:
-                with isolate("router"):
-                    rooms.router.tick()
-                    rooms.set_load(self.load.announced)
-            with isolate("disk"):
-                if (hang := self.disks.find_state_hang()) is not None:
-                    plane.writes.refuse_requests(str(hang.strerror))
-            with isolate("relay of names"):
-                parts.relay_doors.tick(now)
-            with isolate("TURN"):
-                parts.turn.tick()
-            if now >= catch_up_at:
-                catch_up_at = now + CATCH_UP_SECONDS
-                with isolate("ledger"):
-                    plane.catch_up()
-                    plane.sessions.deliver_all()
+                self.plane.admission.update_shedding(self.lag.record_tick(elapsed, planned))
+            has_work = self.plane.sessions.timers.has_due(now) or (rooms is not None and rooms.router.has_news)
+            if is_idle and not (has_work or pacer.is_hurried) and now - ticked_at < IDLE_SECONDS:
+                with isolate("stall check"):
+                    if rooms is not None:
+                        rooms.router.check_stall()
+                continue
+            period, ticked_at = now - ticked_at, now
+            with isolate("load"):
+                sampler.record_tick(period, period - elapsed + planned, is_idle=is_idle)
+            self._tick_parts(now)
+
+    def _tick_parts(self, now: float) -> None:
+        parts, plane, rooms, isolate = self._parts, self.plane, self.rooms, self._isolate
+        with isolate("stall check"):
+            if rooms is None or rooms.router.may_read():
+                with isolate("sessions"):
+                    plane.sessions.advance(now)
+                    if plane.sessions.timers.take_haste():
+                        parts.pacer.hurry()
+                with isolate("joins"):
+                    plane.messages.finish_waiting_joins()
+                with isolate("agents"):
+                    parts.agents.tick()
+        if rooms is not None:
+            with isolate("router"):
+                rooms.router.tick()
+                rooms.set_load(self.load.announced)
+        with isolate("disk"):
+            if (hang := self.disks.find_state_hang()) is not None:
+                plane.writes.refuse_requests(str(hang.strerror))
+        with isolate("relay of names"):
+            parts.relay_doors.tick(now)
+        with isolate("TURN"):
+            parts.turn.tick()
+        if now >= self._catch_up_at:
+            self._catch_up_at = now + CATCH_UP_SECONDS - TICK_SECONDS
+            with isolate("ledger"):
+                plane.catch_up()
+                plane.sessions.deliver_all()

@@ -20,6 +20,7 @@ from palaver.node.overload import OverloadMonitor
 from palaver.node.port_retries import PortRetries
 from palaver.node.reload import ReloadableParts, SettingsReloader
 from palaver.node.state_lock import StateLock
+from palaver.node.tick_pacer import TickPacer
 from palaver.node.turn import TurnDriver
 from palaver.observe import BackgroundSpanExporter, LoopLag
 from palaver.observe.load import LoadMeter
@@ -42,6 +43,7 @@ class NodeParts(ReloadableParts, Protocol):
     name: str
     worker: Worker | None
     lag: LoopLag
+    pacer: TickPacer
     load: LoadMeter
     overload: OverloadMonitor
     ports: PortRetries

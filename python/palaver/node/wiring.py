@@ -55,6 +55,7 @@ from palaver.node.reload import SettingsReloader
 from palaver.node.report import node_vitals
 from palaver.node.state_lock import StateLock
 from palaver.node.stored_formats import check_formats
+from palaver.node.tick_pacer import TickPacer
 from palaver.node.turn import TurnDriver
 from palaver.node.worker_handoff import WorkerHandoff
 from palaver.observe import BackgroundSpanExporter, LoopLag, MetricsExporter
@@ -73,6 +74,7 @@ from palaver.signaling.media import T
 from palaver.signaling.plane import SignalingPlane
 from palaver.signaling.ports import MediaEventListener, MediaNode
 from palaver.tasks import TaskSet
+from palaver.ticks import TICK_SECONDS
 from palaver.timeouts import timeout_after
 from palaver.version import VERSION
 from palaver.webhooks.callbacks import ApplicationCallbacks
@@ -86,7 +88,6 @@ log = logging.getLogger(__name__)
 
 EngineName = Literal["auto", "native", "aiortc"]
 
-TICK_SECONDS: Final = 0.05
 """Interval at which the timers of sessions and rooms are processed, in seconds."""
 
 SHUFFLE_ORDERS: Final = 64
@@ -197,7 +198,7 @@ class NodeComponents(NodeParts):
         live = self.live = LiveSettings(settings)
         self.worker = worker
         name = self.name = node_name(settings)
-        self.lag = LoopLag(TICK_SECONDS)
+        self.lag, self.pacer = LoopLag(TICK_SECONDS), TickPacer()
         self.load = LoadMeter()
         self.overload = OverloadMonitor()
         tasks = self.tasks = TaskSet(log_failure)
@@ -313,6 +314,7 @@ class NodeComponents(NodeParts):
             ticket_secrets=-1 if worker is None else worker.ticket_secrets,
         )
         gateway.table.sends_keepalives = lambda: not plane.sessions.faults.active  # they would hide a partition
+        gateway.table.may_defer_routine = True
         self.certificates = _create_certificate_manager(settings, worker, gateway)
         drain = self.drain = NodeDrain(live, plane.sessions, gateway, rooms, partial(tasks.start, name="drain"))
         plane.diagnostics.drain = drain.fail_health_checks_for

@@ -24,9 +24,9 @@ class LoopLag:
         """Fraction of time in which the loop is late, from 0 to 1."""
         return self.seconds / (self._tick + self.seconds)
 
-    def record_tick(self, elapsed: float) -> float:
-        """Record that a timer of `tick_seconds` has fired after `elapsed` seconds, and return the new average."""
-        late = max(0.0, elapsed - self._tick)
+    def record_tick(self, elapsed: float, planned: float | None = None) -> float:
+        """Record that a timer of `planned` seconds, by default `tick_seconds`, has fired after `elapsed`. Return the average."""
+        late = max(0.0, elapsed - (self._tick if planned is None else planned))
         weight = 1 - math.exp(-elapsed / AVERAGED_SECONDS)
         self.seconds += weight * (late - self.seconds)
         self.longest = max(self.longest, late)

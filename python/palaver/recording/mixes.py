@@ -50,6 +50,7 @@ from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings
 from palaver.storage.disk_threads import on_disk, read_disk
 from palaver.tasks import TaskSet, cancel_and_wait, run_in_daemon_thread, run_independently
+from palaver.ticks import next_tick
 
 log = logging.getLogger(__name__)
 
@@ -194,7 +195,7 @@ class MixManager:
     async def _follow_rooms(self) -> None:
         while True:
             self._update()
-            await asyncio.sleep(CHECK_SECONDS)
+            await next_tick(CHECK_SECONDS)
 
     async def _sweep_repeatedly(self) -> None:
         def sweep() -> float:

@@ -53,6 +53,7 @@ from palaver.storage.disk_access import DiskTimeoutError
 from palaver.storage.disk_threads import on_disk
 from palaver.storage.media_files import create_private_folder
 from palaver.tasks import cancel_and_wait, run_in_daemon_thread, run_independently
+from palaver.ticks import next_tick
 from palaver.timeouts import timeout_after
 
 log = logging.getLogger(__name__)
@@ -164,6 +165,10 @@ class RecorderManager:
     async def _watch_folder(self) -> None:
         """Check the folder repeatedly, in a thread, because a network disk can block for a long time."""
         while True:
+            if not self._settings.recording.folder:
+                self.storage_problem = ""
+                await next_tick(FOLDER_SECONDS)
+                continue
             check = on_disk(self._settings.recording.folder, _storage_problem, self._settings.recording)
             done, _ = await asyncio.wait({check}, timeout=FOLDER_TIMEOUT_SECONDS)
             if not done:
@@ -175,7 +180,7 @@ class RecorderManager:
             if problem and problem.partition(" (")[0] != self.storage_problem.partition(" (")[0]:
                 log.warning("this node cannot record", extra={"why": problem})
             self.storage_problem = problem
-            await asyncio.sleep(FOLDER_SECONDS)
+            await next_tick(FOLDER_SECONDS)
 
     async def _check_start(self) -> None:
         """Try to start a process while recordings are enabled, until one attempt succeeds."""
@@ -189,7 +194,7 @@ class RecorderManager:
                     return
                 if self.start_failure != previous:
                     log.warning("this node cannot record", extra={"why": self.why_no_recording()})
-            await asyncio.sleep(FOLDER_SECONDS)
+            await next_tick(FOLDER_SECONDS)
 
     async def _try_start(self) -> str:
         """Start a process in the same way as a recorder. Return why it has failed, or an empty string."""
@@ -220,7 +225,7 @@ class RecorderManager:
 
     async def _watch_rooms(self) -> None:
         while True:
-            await asyncio.sleep(CHECK_SECONDS)
+            await next_tick(CHECK_SECONDS)
             self._update_recorders()
 
     def _update_recorders(self) -> None:  # noqa: PLR0912

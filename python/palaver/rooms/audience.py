@@ -184,6 +184,7 @@ class Audience:
         if self._has_batch_timer or not (self._batch or self._waiting):
             return
         self._has_batch_timer = True
+        self._context.timers.request_haste()
         when = self._context.clock() + NEXT_TICK_SECONDS
         if not self._batch:
             when = max(when, self._batch_started_at + BATCH_SECONDS)

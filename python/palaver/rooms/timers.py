@@ -41,6 +41,7 @@ class TimerQueue:
         self.cancelled = 0
         self._heap: list[tuple[float, int, Timer]] = []
         self._count = 0
+        self._has_haste = False
 
     def __len__(self) -> int:
         return len(self._heap)
@@ -53,6 +54,14 @@ class TimerQueue:
         if self.cancelled > 64 and self.cancelled > len(self._heap) // 2:
             self.compact()
         return timer
+
+    def request_haste(self) -> None:
+        """Ask the caller to advance the queue more often for a while, because clients wait for a series of timers."""
+        self._has_haste = True
+
+    def take_haste(self) -> bool:
+        has_haste, self._has_haste = self._has_haste, False
+        return has_haste
 
     def compact(self) -> None:
         """Remove the cancelled timers."""

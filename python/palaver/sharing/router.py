@@ -133,6 +133,10 @@ class RoomRouter:
 
         self.on_status_change: Callable[[], None] = lambda: None
         """Called after the members or their statuses have changed, before the next message of a member is handled."""
+        self.has_news = False
+        """Whether a member has sent a message since the last `tick`, which may have to send the answer."""
+        self.on_link_change: Callable[[], None] = lambda: None
+        """Function that is called when a link begins or ends, or after a stall. What follows advances with each `tick`."""
         self.on_members: Callable[[frozenset[NodeIncarnation]], None] = lambda members: None
         """Called with the linked members after each change."""
 
@@ -249,6 +253,7 @@ class RoomRouter:
         self._plane.sessions.delivery.keeps_acknowledged = now < self._merged_by
 
     def tick(self) -> None:
+        self.has_news = False
         self.check_stall()
         self.roster.settle_if_complete()
         self.majority.tick()
@@ -284,6 +289,7 @@ class RoomRouter:
     def _recover(self) -> None:
         """Start to buffer all messages about clients after a stall, because other nodes may own this node's rooms now."""
         if self.roster.recover():
+            self.on_link_change()
             self.remote_clients.close_fast_paths()
             self.has_stall_ended_links &= self._buffered is not None
             self._buffered = self._buffered or []
@@ -402,6 +408,7 @@ class RoomRouter:
 
     def linked(self, member: NodeIncarnation) -> None:
         self.check_stall()
+        self.on_link_change()
         self.client_links.add(member)
         self.majority.linked(member)
         self.roster.linked(member)
@@ -415,6 +422,7 @@ class RoomRouter:
 
     def unlinked(self, member: NodeIncarnation, is_complete: bool) -> None:
         self.check_stall()
+        self.on_link_change()
         self._pieces.pop(member, None)
         self.has_stall_ended_links |= self._buffered is not None
         if self._buffered:  # The member sends its requests to the new owners again.
@@ -454,6 +462,7 @@ class RoomRouter:
     def _dispatch(self, member: NodeIncarnation, message: wire.Message | None) -> None:
         if member.node in self.roster.refused:  # the rest of what arrived together with its status
             return
+        self.has_news = True
         if message is None:
             log.debug("a message from a newer release was ignored", extra={"member": member.node})
         elif self._buffered is not None and isinstance(message, CLIENT_MESSAGES):

@@ -44,7 +44,7 @@ SHEDDING: Final = (
     "the event loop lags: statistics and traces are refused",
     "the event loop lags heavily: quality reports are refused, too",
 )
-CALM_UPDATES: Final = 200
+CALM_UPDATES: Final = 100
 """Number of consecutive measurements without lag, about 10 s, after which the end of load shedding is logged. The lag of an
 overloaded node crosses the limit every few seconds."""
 _IN_ROOM: Final = frozenset[State]({"joined"})

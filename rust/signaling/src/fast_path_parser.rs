@@ -18,6 +18,9 @@ pub enum Encoding {
 pub(crate) trait FastPathParser<'a>: Sized {
     const ENCODING: Encoding;
 
+    /// Return the read position in the message.
+    fn position(&self) -> usize;
+
     fn is_string(&mut self) -> Option<bool>;
 
     /// Parse a text of printable ASCII. Return it with its range in the message.

@@ -9,15 +9,15 @@ pub const TEXT: u8 = 0x1;
 pub const BINARY: u8 = 0x2;
 const CLOSE: u8 = 0x8;
 const PING: u8 = 0x9;
-const PONG: u8 = 0xA;
+pub(crate) const PONG: u8 = 0xA;
 
 /// FIN bit in the first byte of a frame header.
-const FINAL: u8 = 0x80;
+pub(crate) const FINAL: u8 = 0x80;
 const RESERVED: u8 = 0x70;
-const MASKED: u8 = 0x80;
+pub(crate) const MASKED: u8 = 0x80;
 
 /// Value of the 7-bit payload length which announces that a 16-bit length follows (§ 5.2).
-const LENGTH_16: u8 = 126;
+pub(crate) const LENGTH_16: u8 = 126;
 const LENGTH_64: u8 = 127;
 
 const MAX_CONTROL_BYTES: usize = 125;

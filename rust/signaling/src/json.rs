@@ -119,6 +119,10 @@ impl<'a> JsonCursor<'a> {
 impl<'a> FastPathParser<'a> for JsonCursor<'a> {
     const ENCODING: Encoding = Encoding::Json;
 
+    fn position(&self) -> usize {
+        self.at
+    }
+
     fn is_string(&mut self) -> Option<bool> {
         Some(self.peek()? == b'"')
     }

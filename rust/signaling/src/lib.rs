@@ -2,7 +2,7 @@
 //!
 //! | modules | content |
 //! |---|---|
-//! | `upgrade`, `frame_parser`, `client_frames`, `frame_queue` | a client's WebSocket: handshake, incoming frames, outgoing queue |
+//! | `upgrade`, `frame_parser`, `client_frames`, `routine`, `frame_queue` | a client's WebSocket: handshake, incoming frames, outgoing queue |
 //! | `fast_path_parser`, `json`, `msgpack`, `shape`, `lone_surrogates`, `request`, `value` | parsing of messages in both encodings |
 //! | `fast_path`, `heartbeat`, `audio_level`, `relay`, `relay_frames`, `room_message`, `frame_writer` | messages of the fast path |
 //! | `sdp`, `sdp_media`, `sdp_sections`, `offer_answer` | session descriptions, and the negotiation of two peers |
@@ -40,6 +40,7 @@ mod relay_frames;
 mod relay_replication;
 mod request;
 mod room_message;
+mod routine;
 mod sdp;
 mod sdp_media;
 mod sdp_sections;
@@ -71,6 +72,7 @@ pub use relay_frames::{EventPosition, RelayEventFrame};
 pub use relay_replication::{RelayBatcher, ReplicatedRelayMessage};
 pub use request::RequestId;
 pub use room_message::{MessageBody, MessageStamp, RoomMessage};
+pub use routine::RoutineFrames;
 pub use sdp::first_bad_line;
 pub use sdp_media::{AUDIO, DATA, MediaKind, MediaKindsByDirection, VIDEO, media_of, narrow};
 pub use sdp_sections::{SdpSection, split_sections};

@@ -82,6 +82,10 @@ impl<'a> MsgpackCursor<'a> {
 impl<'a> FastPathParser<'a> for MsgpackCursor<'a> {
     const ENCODING: Encoding = Encoding::MessagePack;
 
+    fn position(&self) -> usize {
+        self.at
+    }
+
     fn is_string(&mut self) -> Option<bool> {
         Some(matches!(self.peek()?, 0xa0..0xc0 | 0xd9..=0xdb))
     }

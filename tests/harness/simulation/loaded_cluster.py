@@ -20,6 +20,7 @@ from palaver.links.port import SILENCE_SECONDS, NodeIncarnation
 from palaver.media.embedded import NEGOTIATION_SHARE_SECONDS
 from palaver.net.acceptor import AcceptPace
 from palaver.node.load_sampler import measure_pressure
+from palaver.node.tick_pacer import HURRIED_TICK_SECONDS
 from palaver.signaling.ports import MediaEventListener, SdpWithConsumerMids, SfuTransportId
 
 OFFER_TIMEOUT_SECONDS = 10.0
@@ -181,7 +182,7 @@ class LoadedNode(Node):
         roster = self.router.roster
         self.pressure = measure_pressure(
             roster,
-            elapsed=elapsed,
+            delay=elapsed - HURRIED_TICK_SECONDS,
             has_waiting_connections=self.pace.take_backlog(),
             is_media_overloaded=False,
             memory=0.0,

@@ -11,7 +11,7 @@ export declare class Heartbeat {
      * Call `send` every `intervalMs`, and earlier on a quiet socket; it returns the number of bytes that may be ahead of the heartbeat. Call
      * `onTimeout` whenever no message follows a heartbeat in time.
      */
-    start(intervalMs: number, send: () => number, onTimeout: (timeoutMs: number) => void, rttMs: () => number): void;
+    start(intervalMs: number, send: (mayWait: boolean) => number, onTimeout: (timeoutMs: number) => void, rttMs: () => number): void;
     onMessage(): void;
     /** Send a heartbeat now, as after a network change, and wait `timeoutMs` for any message from the node. */
     probe(timeoutMs?: number): void;

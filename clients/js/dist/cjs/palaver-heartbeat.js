@@ -20,7 +20,7 @@ class Heartbeat {
         let sentAt = performance.now();
         this.#probe = (timeoutMs = TIMEOUT_MS) => {
             sentAt = performance.now();
-            const uploadMs = send() / SLOW_LINE_RATE;
+            const uploadMs = send(timeoutMs >= TIMEOUT_MS) / SLOW_LINE_RATE;
             if (timeoutMs < TIMEOUT_MS)
                 this.#cancelTimeout?.();
             else if (this.#cancelTimeout)

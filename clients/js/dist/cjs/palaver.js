@@ -643,7 +643,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         if (this.#credentials.isDue)
             void this.#credentials.renew(this);
         const onTimeout = (timeoutMs) => this.#onSilence(timeoutMs === palaver_heartbeat_js_1.NETWORK_CHANGED_MS);
-        this.#heartbeat.start(reply.session.pingMs, () => this.#sendHeartbeat(), onTimeout, () => this.rttMs ?? 0);
+        this.#heartbeat.start(reply.session.pingMs, (mayWait) => this.#sendHeartbeat(mayWait), onTimeout, () => this.rttMs ?? 0);
         this.#absentPeers.report();
         const mayLack = resumed && !Array.isArray(reply.missed) && reply.mayLackMessages !== false;
         this.emit("state", { state: "joined", resumed: Boolean(resumed), ...(mayLack && { mayLackMessages: true }) });
@@ -658,12 +658,13 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         this.#requests.fail(new palaver_errors_js_1.RequestRefused("sendMessage", conflict), (method) => method === "sendMessage");
         return ids;
     }
-    #sendHeartbeat() {
+    #sendHeartbeat(mayWait) {
         const [sentAt, bytesAhead] = [performance.now(), this.#requests.sent.reduce((sum, { bytes }) => sum + bytes, 0)];
-        this.call("heartbeat", { t: Date.now(), rttMs: this.rttMs ?? undefined, seqSeen: this.#seq }).then(({ serverTime, nodes }) => {
+        const timestamp = Date.now();
+        this.call("heartbeat", { t: timestamp, rttMs: this.rttMs ?? undefined, seqSeen: this.#seq, mayWait }).then(({ t, serverTime, nodes }) => {
             if (nodes)
                 this.#route.setClusterUrls(nodes);
-            this.rttMs = Math.round(performance.now() - sentAt);
+            this.rttMs = Math.max(0, Math.round(performance.now() - sentAt - (t - timestamp)));
             this.#heartbeat.wasMissed = false;
             if (this.#credentials.needsIceServers(this.iceServers, serverTime / 1000) || this.#credentials.isDue)
                 void this.#credentials.renew(this);

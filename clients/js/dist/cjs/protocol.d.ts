@@ -391,6 +391,8 @@ export interface Heartbeat {
     t: number;
     rttMs?: number | null | undefined;
     seqSeen?: number | null | undefined;
+    /** Whether the node may answer at its next tick, and add the wait to `t`. */
+    mayWait?: boolean | undefined;
 }
 export interface HeartbeatResult {
     t: number;
@@ -1893,7 +1895,7 @@ export interface Verbs {
         params: Disconnect;
         result: DisconnectResult | Empty;
     };
-    /** Keep the session alive, compare clocks, and acknowledge events. The node drops events that everybody has acknowledged. */
+    /** Keep the session alive, compare clocks, and acknowledge events. The node drops events that everybody has acknowledged. With `mayWait`, a busy node answers at its next tick, and adds the wait to `t`. */
     heartbeat: {
         params: Heartbeat;
         result: HeartbeatResult;

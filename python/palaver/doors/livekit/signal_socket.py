@@ -73,7 +73,9 @@ class SignalSocket:
             on_pong()
 
         socket.on_pong = handle_pong
-        socket.intercept = None if on_ping is None else partial(self._intercept_ping, on_ping)
+        if on_ping is not None:
+            socket.intercept = partial(self._intercept_ping, on_ping)
+            socket.defer_routine()
         socket.message_size_factor = self._size_factor
         for message in self._early:
             socket.send(message)

@@ -212,6 +212,9 @@ class Heartbeat(Params):
     t: Clock
     rtt_ms: Millis | None = None
     seq_seen: Count | None = None
+    may_wait: Annotated[
+        bool, Meta(description="Whether the node may answer at its next tick, and add the wait to `t`.")
+    ] = False
 
 
 class HeartbeatResult(Result):

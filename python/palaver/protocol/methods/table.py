@@ -57,7 +57,8 @@ METHODS: dict[str, Method] = {
     ),
     "heartbeat": Method(
         "SessionHandler", session.Heartbeat, session.HeartbeatResult,
-        "Keep the session alive, compare clocks, and acknowledge events. The node drops events that everybody has acknowledged.",
+        "Keep the session alive, compare clocks, and acknowledge events. The node drops events that everybody has acknowledged. "
+        "With `mayWait`, a busy node answers at its next tick, and adds the wait to `t`.",
         copied="never",
     ),
     "keepPeers": Method(

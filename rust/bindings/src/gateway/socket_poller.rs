@@ -1,8 +1,9 @@
 //! Python class that watches the sockets of all clients of a gateway behind one reader of the event loop.
 
+use std::collections::VecDeque;
 use std::io;
 use std::os::fd::{AsRawFd, RawFd};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use mio::net::TcpStream;
 use mio::{Events, Interest, Poll, Token};
@@ -24,9 +25,19 @@ pub(crate) struct SocketPoller {
     /// Streams by their descriptors.
     streams: Vec<Option<Py<SocketStream>>>,
     count: usize,
+    /// Whether routine frames wait for `deliver_routine`.
+    #[pyo3(get, set)]
+    pub(super) defers_routine: bool,
+    /// Descriptors of the streams whose routine frames wait, oldest first. A stream may have delivered its frames, or be closed.
+    pub(super) deferred: VecDeque<RawFd>,
+    created_at: Instant,
 }
 
 impl SocketPoller {
+    pub(super) fn now_ms(&self) -> u64 {
+        self.created_at.elapsed().as_millis() as u64
+    }
+
     pub(super) fn register(&self, socket: &mut TcpStream) -> io::Result<()> {
         let token = Token(socket.as_raw_fd() as usize);
         self.poll.registry().register(socket, token, Interest::READABLE)
@@ -103,7 +114,8 @@ impl SocketPoller {
     #[pyo3(signature = (event_loop, /))]
     fn new(event_loop: Py<PyAny>) -> io::Result<Self> {
         let (poll, events) = (ParentOnly::open(Poll::new)?, Events::with_capacity(MAX_EVENTS));
-        Ok(Self { event_loop, poll, events, streams: Vec::new(), count: 0 })
+        let (streams, count, defers_routine, deferred) = Default::default();
+        Ok(Self { event_loop, poll, events, streams, count, defers_routine, deferred, created_at: Instant::now() })
     }
 
     fn descriptors(&self) -> Vec<usize> {
@@ -120,6 +132,22 @@ impl SocketPoller {
             result = result.and(SocketStream::handle_event(stream.bind(py), readiness));
         }
         result
+    }
+
+    #[pyo3(signature = (seconds, /))]
+    fn deliver_routine(slf: &Bound<'_, Self>, seconds: f64) -> PyResult<bool> {
+        let (py, began) = (slf.py(), Instant::now());
+        loop {
+            let mut poller = slf.borrow_mut();
+            let Some(descriptor) = poller.deferred.pop_front() else { return Ok(true) };
+            let Some(Some(stream)) = poller.streams.get(descriptor as usize) else { continue };
+            let stream = stream.clone_ref(py).into_bound(py);
+            drop(poller);
+            SocketStream::deliver_routine(&stream)?;
+            if began.elapsed().as_secs_f64() >= seconds {
+                return Ok(slf.borrow().deferred.is_empty());
+            }
+        }
     }
 
     fn __traverse__(&self, visit: PyVisit<'_>) -> Result<(), PyTraverseError> {

@@ -10,6 +10,7 @@ use std::{io, ptr};
 use mio::Interest;
 use mio::net::TcpStream;
 use palaver_platform::send_flags;
+use palaver_signaling::RoutineFrames;
 use pyo3::buffer::PyBuffer;
 use pyo3::exceptions::{PyException, PyValueError};
 use pyo3::prelude::*;
@@ -48,6 +49,11 @@ pub(crate) struct SocketStream {
     protocol: Option<Py<PyAny>>,
     /// Plaintext that the protocol has not taken yet. The socket is not read meanwhile, which bounds the memory.
     unread: Vec<u8>,
+    /// Frames that wait for the poller's `deliver_routine`, or for other data of this socket. Empty unless `unread` is.
+    routine: RoutineFrames,
+    /// Whether the stream carries a WebSocket whose routine frames may wait.
+    #[pyo3(get, set)]
+    defers_routine: bool,
     /// Bytes that the socket has not accepted. They precede all later output.
     unsent: Vec<u8>,
     state: State,
@@ -99,6 +105,11 @@ impl SocketStream {
             }
             if readiness.is_readable { Self::read(slf, readiness.has_ended) } else { Ok(()) }
         })
+    }
+
+    /// Pass the routine frames that wait to the protocol.
+    pub(super) fn deliver_routine(slf: &Bound<'_, Self>) -> PyResult<()> {
+        if slf.borrow_mut().end_wait(slf.py()) { Self::catch_up(slf) } else { Ok(()) }
     }
 
     /// Run code that calls the protocol. After an exception, abort the stream, and report the exception to the subclass.
@@ -157,6 +168,7 @@ impl SocketStream {
             Err(Errno::AGAIN) => return Ok(()),
             Ok(_) => {
                 drop(stream);
+                Self::deliver_routine(slf)?;
                 return Self::shut_down(slf);
             }
             Err(error) => {
@@ -175,14 +187,43 @@ impl SocketStream {
         if (has_ended || received.len() == READ_BYTES) && !stream.has_close_notify() {
             stream.rearm(slf.py());
         }
+        let is_deferred = !has_ended && stream.defer(slf.py());
+        if !is_deferred {
+            stream.end_wait(slf.py());
+        }
         drop(stream);
         if has_output {
             Self::send_pending(slf)?;
         }
         match result {
+            Ok(()) if is_deferred => Ok(()),
             Ok(()) => Self::deliver(slf),
             Err(reason) => Self::end(slf, Some(CoreError::new_err(reason))),
         }
+    }
+
+    /// Move `unread` to `routine` if all of it may wait, and return whether it may.
+    fn defer(&mut self, py: Python<'_>) -> bool {
+        let may_defer = self.defers_routine && !self.has_close_notify();
+        let (Some((socket, poller)), true) = (&self.socket, may_defer) else { return false };
+        let (mut poller, is_first) = (poller.borrow_mut(py), self.routine.is_empty());
+        if !poller.defers_routine || !self.routine.keep(&self.unread, poller.now_ms()) {
+            return false;
+        }
+        if is_first {
+            poller.deferred.push_back(socket.as_raw_fd());
+        }
+        self.unread = Vec::new();
+        true
+    }
+
+    /// Put the routine frames in front of `unread`, and return whether there were any.
+    fn end_wait(&mut self, py: Python<'_>) -> bool {
+        let (Some((_, poller)), true) = (&self.socket, self.has_routine()) else { return false };
+        let earlier = mem::take(&mut self.routine).into_bytes(poller.borrow(py).now_ms());
+        let later = mem::replace(&mut self.unread, earlier);
+        self.unread.extend(later);
+        true
     }
 
     /// Pass the waiting plaintext to the protocol, until the protocol pauses the stream.
@@ -318,6 +359,8 @@ impl SocketStream {
             session,
             protocol: None,
             unread,
+            routine: RoutineFrames::default(),
+            defers_routine: false,
             unsent,
             state: State::Open,
             is_paused: false,
@@ -350,6 +393,11 @@ impl SocketStream {
     #[getter]
     fn descriptor(&self) -> RawFd {
         self.socket.as_ref().map_or(-1, |(socket, _)| socket.as_raw_fd())
+    }
+
+    #[getter]
+    fn has_routine(&self) -> bool {
+        !self.routine.is_empty()
     }
 
     #[getter]

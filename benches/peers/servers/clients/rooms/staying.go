@@ -121,7 +121,7 @@ func (p *person) sendHeartbeats() {
 				earlyHeartbeats.Add(1)
 			}
 			sentAt = now
-			p.report("heartbeat", fmt.Sprintf(`"t":%d,"rttMs":20,"seqSeen":%d`, time.Now().UnixMilli(), p.seq.Load()))
+			p.report("heartbeat", fmt.Sprintf(`"t":%d,"rttMs":20,"seqSeen":%d,"mayWait":true`, time.Now().UnixMilli(), p.seq.Load()))
 		}
 	}
 }
