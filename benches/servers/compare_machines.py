@@ -66,7 +66,7 @@ ROOM_PARTS: Final = {
     "cluster": (CLUSTER, CENTRIFUGO_CLUSTER, THREE_SEPARATE, RANDOM_CLUSTER),
     "staying": (DEFAULT_PINGS, TWO_WORKERS, CENTRIFUGO_2),
 }
-"""Deployments that take turns. The parts run one after the other, because an idle node uses 1 % of a core."""
+"""Deployments that take turns. The parts run one after the other, because idle nodes use some of the core."""
 PART_CORES: Final = {"node": 1, "workers": SERVER_CORES, "cluster": 3}
 ROOM_SIZE: Final = 4
 SDP_FLAGS: Final = (
@@ -95,11 +95,11 @@ class Effort(NamedTuple):
     message_ms: int = 600
     calls: int = 12
     """Number of calls of a turn, which all workers can share evenly, and also all but the first."""
-    idle_seconds: float = 2
+    idle_seconds: float = 3
     """Time for which the CPU use of event loops without calls is measured."""
     staying_calls: int = 1000
     warm_up_seconds: float = 12
-    """Time until every call has a speaker, and heartbeats have acknowledged the set-up."""
+    """Time until new nodes have settled, or until every call has a speaker and heartbeats have acknowledged the set-up."""
     stay_seconds: float = 6
     """Duration of a turn in which people stay: two intervals of Centrifugo's pings."""
     silence_ms: float = DETECTION_MS
@@ -188,17 +188,24 @@ class MachineRun:
                 self.results.cpu_micros[operation][name] = [step.cpu / step.units * 1e6 for step in steps]
 
     def staying(self) -> None:
-        """Measure the CPU time of a person's second in a call, and calculate that of a whole call."""
+        """Measure the CPU time of an idle node and of a person's second in a call, and calculate that of a whole call."""
         effort, calls = self.effort, self.effort.staying_calls
         with self._deployed("staying", self.machine.with_one_server_core()) as deployments:
 
             def run_all(work: Callable[[Deployment], T]) -> dict[str, T]:
                 return {name: run_named(name, work, deployment) for name, deployment in deployments.items()}
 
+            time.sleep(effort.warm_up_seconds)
+            nodes = {name: deployments[name] for name in deployments if name.startswith(TWO_WORKERS)}
+            (idle,) = self._take_turns(nodes, [partial(self._load_alone, deployments.values(), effort.idle_seconds)])
+            self.results.idle_millis |= {name: [load * 1e3 for load in loads] for name, loads in idle.items()}
             set_ups = run_all(lambda deployment: deployment.join(calls, ROOM_SIZE, effort.in_flight, command="call"))
+            time.sleep(effort.idle_seconds)  # a node refuses quality reports just after a rush
             run_all(lambda deployment: deployment.clients.run("stay"))
             time.sleep(effort.warm_up_seconds)
-            (loads,) = self._take_turns(deployments, [partial(self._load_alone, deployments.values())])
+            (loads,) = self._take_turns(
+                deployments, [partial(self._load_alone, deployments.values(), effort.stay_seconds)]
+            )
             for name, step in run_all(lambda deployment: deployment.clients.run("stop")).items():
                 check_silences(name, step, inf if name == DEFAULT_PINGS else effort.silence_ms)
             run_all(lambda deployment: deployment.servers.require_tuned_paths("iceCandidate"))
@@ -209,7 +216,7 @@ class MachineRun:
             self.results.cpu_micros[STAY][name] = [micros / ROOM_SIZE for micros in per_second]
             self.results.cpu_micros[WHOLE_CALL][name] = [once + WHOLE_CALL_SECONDS * micros for micros in per_second]
 
-    def _load_alone(self, deployments: Collection[Deployment], measured: Deployment) -> float:
+    def _load_alone(self, deployments: Collection[Deployment], seconds: float, measured: Deployment) -> float:
         """Return the share of the servers' core that a deployment uses during a turn.
 
         The others cannot pause their pings, so they move to a core of the clients.
@@ -217,7 +224,7 @@ class MachineRun:
         others = [pid for deployment in deployments if deployment is not measured for pid in deployment.servers.pids]
         pin(others, max(self.machine.client_cpus))
         began, before = time.monotonic(), measured.clients.cpu_seconds()
-        time.sleep(self.effort.stay_seconds)
+        time.sleep(seconds)
         load = (measured.clients.cpu_seconds() - before) / (time.monotonic() - began)
         pin(others, self.machine.server_cpus[0])
         return load

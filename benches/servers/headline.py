@@ -194,6 +194,7 @@ def parse_arguments() -> argparse.Namespace:
         "--only", nargs="+", choices=[*PARTS, DOORS], help="measure these parts; `calls` runs only if it is named"
     )
     parser.add_argument("--rounds", type=int, metavar="N", help=f"number of rounds (default: {Effort().rounds})")
+    parser.add_argument("--calls", type=int, help=f"number of calls in the part staying ({Effort().staying_calls:,})")
     parser.add_argument("--earlier", type=Path, metavar="PYTHON", help="Python of another checkout, which takes turns")
     parser.add_argument("--set", action="append", default=[], metavar="NAME=VALUE", help="setting of all nodes")
     parser.add_argument("--folder", type=Path, default=REPORT, help="directory for the tables and the charts")
@@ -201,6 +202,8 @@ def parse_arguments() -> argparse.Namespace:
     chosen = parser.parse_args()
     if chosen.rounds is not None and chosen.rounds < 1:
         parser.error("--rounds must be at least 1")
+    if chosen.calls is not None and chosen.calls < 1:
+        parser.error("--calls must be at least 1")
     chosen.scaling |= chosen.write  # all tables of the manual are from one run
     chosen.has_doors = DOORS in chosen.only if chosen.only else not (chosen.alone or chosen.scaling)
     return chosen
@@ -211,12 +214,12 @@ def main() -> int:
     folder: Path = chosen.folder
     folder.mkdir(parents=True, exist_ok=True)
     effort, machine = QUICK if chosen.quick else Effort(), Machine.of(physical_cores())
-    raise_file_limit(20_000 if machine.has_core_per_process else 10_000)
+    raise_file_limit(max(20_000 if machine.has_core_per_process else 10_000, 5 * (chosen.calls or 0)))
     omitted = {rival for _, rival in COST_RIVALS if chosen.alone}
     if not chosen.scaling:
         omitted |= SCALING_ONLY
     run = MachineRun(
-        effort._replace(rounds=chosen.rounds or effort.rounds),
+        effort._replace(rounds=chosen.rounds or effort.rounds, staying_calls=chosen.calls or effort.staying_calls),
         machine,
         settings=chosen.set,
         earlier=chosen.earlier,
@@ -227,7 +230,7 @@ def main() -> int:
     os.sched_setaffinity(0, machine.client_cpus)
     failures = measure_parts(run, parts)
     warnings = [describe_disturbance(began, busy), QUICK_RUN * chosen.quick, DEBUG_BUILD * has_debug_build()]
-    is_complete = not (chosen.only or chosen.set or chosen.alone or failures or run.skipped)
+    is_complete = not (chosen.only or chosen.set or chosen.calls or chosen.alone or failures or run.skipped)
     status, text = publish(run, chosen, [*failures, str(run.skipped), *warnings], is_complete=is_complete)
     was_interrupted = INTERRUPTED in run.skipped.values()
     if chosen.has_doors and not was_interrupted:

@@ -48,7 +48,7 @@ SCALING: Final[Mapping[tuple[str, str], Mapping[str, Bars]]] = {
     (RANDOM_CLUSTER, THREE_SEPARATE): {"messages": None, "joins": None},
 }
 """Deployments that are compared with separate nodes, with the bars of each rate."""
-COST_BARS: Final = {(JOIN, WORKERS): (1.0, 0.6), (LEAVE, WORKERS): (2.0, 0.6), (STAY, TWO_WORKERS): (1.0, 0.5)}
+COST_BARS: Final = {(JOIN, WORKERS): (1.0, 0.6), (LEAVE, WORKERS): (2.0, 0.6), (WHOLE_CALL, TWO_WORKERS): (0.55, 0.33)}
 """Bar and goal of a cost divided by Centrifugo's, by operation and deployment."""
 CALL_BARS: Final = (2.5, 3.5)
 EARLIER_BARS: Final = (1.05, 1)
@@ -127,6 +127,8 @@ class Results:
         """Curves by operation."""
         self.memory: dict[str, list[float]] = {}
         """Memory per session, in KiB."""
+        self.idle_millis: dict[str, list[float]] = {}
+        """CPU time of all processes for a second without clients."""
         self.set_ups: dict[str, list[float]] = {}
         """Set-ups of a person in a call, per second."""
         self.set_up_millis: dict[str, list[float]] = {}
@@ -162,7 +164,9 @@ class Results:
         rows += [*set_ups.compare(WORKERS, NODE, CALL_BARS), *set_up_cost.compare(WORKERS, NODE)]
         for series in (*bounded.values(), set_ups, set_up_cost):
             rows += series.compare_with_earlier()
-        for series in (*costs, memory):
+        idle = Series("CPU per second without clients", "{:.1f} ms", self.idle_millis)
+        rows += idle.beside_rival(TWO_WORKERS, TWO_WORKERS, "")
+        for series in (*costs, memory, idle):
             rows += series.compare_with_earlier(EARLIER_BARS)
         return rows, describe_doubts(rows, [*bounded.values(), unbounded])
 
