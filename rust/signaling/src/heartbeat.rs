@@ -1,4 +1,4 @@
-//! Fast path for client heartbeats whose parameters are all integers.
+//! Fast path for client heartbeats whose numbers are all integers.
 //!
 //! The fields and their limits are those of `palaver/protocol/methods/session.py`; a test in `tests/unit/signaling` compares
 //! the two.
@@ -51,7 +51,7 @@ impl<'a> Heartbeat<'a> {
 
 fn read<'a, P: FastPathParser<'a>>(mut cursor: P) -> Option<Heartbeat<'a>> {
     let mut envelope = JsonRpcEnvelopeFields::default();
-    let [mut method, mut rtt] = [None; 2];
+    let [mut method, mut rtt, mut may_wait] = [None; 3];
     let [mut t, mut seq_seen] = [None; 2];
     cursor.object(|cursor, key| match key {
         b"method" => set_once(&mut method, (cursor.string()?.0 == b"heartbeat").then_some(())?),
@@ -59,6 +59,7 @@ fn read<'a, P: FastPathParser<'a>>(mut cursor: P) -> Option<Heartbeat<'a>> {
             b"t" => set_once(&mut t, number_up_to(cursor, MAX_CLOCK)?),
             b"rttMs" => set_once(&mut rtt, cursor.null_or(|cursor| number_up_to(cursor, MAX_MILLIS).map(|_| ()))?),
             b"seqSeen" => set_once(&mut seq_seen, number_up_to(cursor, MAX_COUNT)?),
+            b"mayWait" => set_once(&mut may_wait, cursor.boolean().map(drop)?),
             _ => cursor.scalar(),
         }),
         _ => envelope.field(cursor, key),
