@@ -42,7 +42,7 @@ from palaver.admin.views import first_page, participant_view, prepared_view, roo
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.joins import JoinGrants
 from palaver.protocol.methods.conversation import UpdatePeerResult
-from palaver.protocol.methods.media_control import MuteResult
+from palaver.protocol.methods.media_control import MuteResult, MuteTarget
 from palaver.protocol.methods.prepared import ChangeRoomSettings
 from palaver.protocol.methods.room_admin import KickUserResult, RoomVersionResult
 from palaver.protocol.text import check_name
@@ -50,7 +50,16 @@ from palaver.records.write_queue import Deferred, then
 from palaver.rooms.room import Room
 from palaver.rooms.rule_values import PreparedRoomSettings, RoomOptions, new_lock
 from palaver.rooms.session_manager import SessionManager
-from palaver.signaling.administration import OPERATOR, ModerationService, mute_as, unmute_as
+from palaver.signaling.administration import (
+    OPERATOR,
+    ModerationService,
+    MuteSteps,
+    begin_bulk_mute,
+    finish_mutes,
+    is_bulk_mute,
+    mute_in_steps,
+    unmute_in_steps,
+)
 from palaver.signaling.admission import check_data
 
 SEARCH_BATCH: Final = 1000
@@ -264,13 +273,26 @@ class RoomsApi:
         room = self._administration.find_room(call.path["room"], advice)
         return self._administration.kick(room, call.body, moderator_of(call.caller, room))
 
-    def mute(self, call: OperationCall) -> MuteResult:
-        room = self._find_room(call)
-        return mute_as(room, moderator_of(call.caller, room), call.body.target, call.body.lasting)
+    def mute(self, call: OperationCall) -> Deferred[MuteResult]:
+        room, body = self._find_room(call), call.body
+        steps = mute_in_steps(room, moderator_of(call.caller, room), body.target, body.lasting)
+        return self._change_mutes(room, body.target, steps)
 
-    def unmute(self, call: OperationCall) -> MuteResult:
-        room = self._find_room(call)
-        return unmute_as(room, moderator_of(call.caller, room), call.body.target)
+    def unmute(self, call: OperationCall) -> Deferred[MuteResult]:
+        room, target = self._find_room(call), call.body.target
+        return self._change_mutes(room, target, unmute_in_steps(room, moderator_of(call.caller, room), target))
+
+    def _change_mutes(self, room: Room, target: MuteTarget, steps: MuteSteps) -> Deferred[MuteResult]:
+        if not is_bulk_mute(room, target):
+            return finish_mutes(steps)
+        result, has_ended = begin_bulk_mute(self._sessions.turns, room, steps), asyncio.Event()
+        self._sessions.turns.after_operation(room.id, has_ended.set)
+
+        async def wait() -> MuteResult:
+            await has_ended.wait()
+            return result()
+
+        return result() if has_ended.is_set() else wait()
 
     def close_room(self, call: OperationCall) -> Deferred[CloseRoomResult]:
         reason = call.query.reason

@@ -265,6 +265,12 @@ class EventDispatcher:
                 audience.send(self, entry)
         self.subscribers.closed.clear()
 
+    def deliver_step(self) -> None:
+        """Deliver the events of one step of a request. The next step shares the socket writes, and is not charged for them."""
+        queued_writes = self._queued_writes
+        self.deliver()
+        self._queued_writes = queued_writes
+
     def begin_native_broadcast(self) -> list[SignalingSession] | None:
         """Return the sessions to which the fast path sends a chat message, or None if the room needs `notify` and `deliver`.
 

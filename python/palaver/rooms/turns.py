@@ -51,9 +51,9 @@ class TurnScheduler:
     *Background work* is work that no client waits for, such as the aftermath of a lost node. It has BACKGROUND_SECONDS per turn.
     Once urgent work is queued for a room, the room's earlier background work is urgent, too.
 
-    A *bulk operation* restores, merges or closes a room, or resynchronizes its media. The operation precedes all work that waits
-    for the room. Code that does not wait in the room's queue must call `after_operation` or `finish_operation` before it relies
-    on the room's state.
+    A *bulk operation* restores, merges or closes a room, resynchronizes its media, or mutes everybody. The operation precedes all
+    work that waits for the room. Code that does not wait in the room's queue must call `after_operation` or `finish_operation`
+    before it relies on the room's state.
 
     `clock` measures work, in seconds, and `soon` schedules a call for the next turn. With the defaults, no work ever waits. While
     `may_run` returns False, waiting work stays queued; the caller must call `wake` afterwards.
@@ -258,7 +258,8 @@ class TurnScheduler:
                 return
             steps = queue.popleft()
             if not self._advance(room, steps, is_urgent):
-                queue.appendleft(steps)
+                has_begun_operation = bool(queue) and room is not None and queue[0] is self.operations.get(room)
+                queue.insert(int(has_begun_operation), steps)
                 return
 
 

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import product
-from typing import TYPE_CHECKING, Final, Literal
+from typing import TYPE_CHECKING, Final, Literal, TypeGuard
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -61,7 +61,7 @@ from palaver.rooms.rules.kinds import deletion_values, mute_values, room_mute_va
 from palaver.rooms.session import SignalingSession
 from palaver.rooms.session_manager import SessionManager
 from palaver.rooms.tracks import Producer
-from palaver.rooms.turns import in_steps
+from palaver.rooms.turns import ITEMS_PER_STEP, Steps, TurnScheduler, in_steps
 from palaver.signaling.admission import changed_attributes, check_data, check_retention, require_moderator
 from palaver.signaling.feature import SignalingFeature
 from palaver.signaling.message import Message
@@ -777,20 +777,73 @@ class _MuteScope(Struct, frozen=True):
     """Track sources to record as muted or unmuted for this participant; empty if the mute is recorded for the whole room."""
 
 
+MuteSteps = Generator[None, None, MuteResult]
+"""Mute or unmute that yields after each participant, and enters its decision into the room's rules in its last step."""
+
+
 def mute_as(room: Room, actor: Principal, target: Literal["self"] | MuteTarget, is_lasting: bool = True) -> MuteResult:
+    """Run `mute_in_steps` without interruption."""
+    return finish_mutes(mute_in_steps(room, actor, target, is_lasting))
+
+
+def unmute_as(room: Room, actor: Principal, target: Literal["self"] | MuteTarget) -> MuteResult:
+    """Run `unmute_in_steps` without interruption."""
+    return finish_mutes(unmute_in_steps(room, actor, target))
+
+
+def finish_mutes(steps: MuteSteps) -> MuteResult:
+    try:
+        while True:
+            next(steps)
+    except StopIteration as end:
+        result: MuteResult = end.value
+        return result
+
+
+def is_bulk_mute(room: Room, target: Literal["self"] | MuteTarget) -> bool:
+    """Return whether a mute or unmute needs `begin_bulk_mute`, because it sends n² events to a large room of n."""
+    return _is_everybody(target) and room.dispatcher.count_outside_audience > ITEMS_PER_STEP
+
+
+def begin_bulk_mute(turns: TurnScheduler, room: Room, steps: MuteSteps) -> Callable[[], MuteResult]:
+    """Start a mute or unmute as the room's bulk operation. Return a function that returns the result after the operation."""
+    results: list[MuteResult] = []
+
+    def operation() -> Steps:
+        try:
+            while True:
+                next(steps)
+                room.dispatcher.deliver_step()
+                yield
+        except StopIteration as end:
+            results.append(end.value)
+        room.deliver()
+
+    def result() -> MuteResult:
+        if not results:
+            raise ProtocolError("internal", "the change has reached only a part of the room")
+        return results[0]
+
+    turns.begin_operation(room.id, operation())
+    return result
+
+
+def mute_in_steps(
+    room: Room, actor: Principal, target: Literal["self"] | MuteTarget, is_lasting: bool = True
+) -> MuteSteps:
     """Mute participants on behalf of a moderator or the operator. Raise ProtocolError invalid_params, not_found or forbidden.
 
     Unless the mute `is_lasting`, it only sets the publishers' own pause flags, which they can clear themselves.
     """
-    affected = 0
     pause = partial(room.media.set_paused, by=actor.peer)
     scopes, values = _resolve_targets(room, actor, target, muting=True)
     # A peer without a session has no pause flags, and does not hear of the mute.
     is_lasting |= isinstance(target, MuteTarget) and target.peer is not None and target.peer not in room.participants
-    for scope in scopes:
+
+    def mute(scope: _MuteScope) -> int:
         owner, is_own = scope.owner, scope.owner.peer == actor.peer
         if is_lasting and not is_own:
-            values |= mute_values(room.mutes, owner.identity, scope.sources, is_muted=True)
+            values.update(mute_values(room.mutes, owner.identity, scope.sources, is_muted=True))
             unmuted = [producer for producer in scope.producers if not producer.paused_by_moderator]
             paused = [producer for producer in unmuted if pause(producer, moderator_bit=True)]
         else:
@@ -799,33 +852,67 @@ def mute_as(room: Room, actor: Principal, target: Literal["self"] | MuteTarget, 
         if (has_new_mute or unmuted) and not is_own:
             ids = [producer.id for producer in unmuted]
             room.notify(events.YouMuted(room.dispatcher.visible_actor(actor.peer), ids), to=owner.peer)
-        affected += len(paused)
         _announce_mutes(room, actor, owner, paused, events.MediaMuted)
+        return len(paused)
+
+    affected = 0
+    for scope in _current_scopes(room, target, scopes):
+        affected += mute(scope)
+        yield
     if is_lasting:
+        affected += sum(map(mute, _missed_scopes(room, target, scopes, is_muted=True)))
         room.decide(values, actor.identity, actor.peer)
     return MuteResult(affected, 0)
 
 
-def unmute_as(room: Room, actor: Principal, target: Literal["self"] | MuteTarget) -> MuteResult:
+def unmute_in_steps(room: Room, actor: Principal, target: Literal["self"] | MuteTarget) -> MuteSteps:
     """Unmute participants for a moderator or the operator. Raise ProtocolError invalid_params, not_found or forbidden."""
-    affected = requests_sent = 0
     scopes, values = _resolve_targets(room, actor, target, muting=False)
-    for scope in scopes:
+    asked: set[str] = set()
+
+    def unmute(scope: _MuteScope) -> int:
         owner, is_own = scope.owner, scope.owner.peer == actor.peer
         if actor.is_moderator:  # moderators often unmute themselves, which is no decision
             sources = [source for source in scope.sources if not is_own or room.mutes.covers(owner.identity, source)]
-            values |= mute_values(room.mutes, owner.identity, sources, is_muted=False)
+            values.update(mute_values(room.mutes, owner.identity, sources, is_muted=False))
         resumed = [producer for producer in scope.producers if _clear_pause_flags(room, actor, producer, is_own)]
-        affected += len(resumed)
         _announce_mutes(room, actor, owner, resumed, events.MediaUnmuted)
         self_paused = [producer.id for producer in scope.producers if producer.paused_by_self]
         if self_paused and not is_own:
             room.notify(
                 events.YouUnmuteRequested(room.dispatcher.visible_actor(actor.peer), self_paused), to=owner.peer
             )
-            requests_sent += 1
+            asked.add(owner.peer)
+        return len(resumed)
+
+    affected = 0
+    for scope in _current_scopes(room, target, scopes):
+        affected += unmute(scope)
+        yield
+    affected += sum(map(unmute, _missed_scopes(room, target, scopes, is_muted=False)))
     room.decide(values, actor.identity, actor.peer)
-    return MuteResult(affected, requests_sent)
+    return MuteResult(affected, len(asked))
+
+
+def _is_everybody(target: str | MuteTarget) -> TypeGuard[MuteTarget]:
+    return isinstance(target, MuteTarget) and target.all_except is not None
+
+
+def _current_scopes(room: Room, target: str | MuteTarget, scopes: list[_MuteScope]) -> Iterator[_MuteScope]:
+    """Return the scopes as they are when they are reached. Requests that were waiting may end between the steps."""
+    if not _is_everybody(target):
+        return iter(scopes)
+    owners = (scope.owner for scope in scopes if room.participants.get(scope.owner.peer) is scope.owner)
+    return (_MuteScope(owner, _producers_of_source(owner, target.source)) for owner in owners)
+
+
+def _missed_scopes(
+    room: Room, target: str | MuteTarget, scopes: list[_MuteScope], *, is_muted: bool
+) -> Iterator[_MuteScope]:
+    """Yield the scopes with a producer that was published after its owner's step, and therefore under the previous rule."""
+    for scope in _current_scopes(room, target, scopes) if _is_everybody(target) else ():
+        if any(producer.paused_by_moderator != is_muted for producer in scope.producers):
+            yield scope
 
 
 def _clear_pause_flags(room: Room, actor: Principal, producer: Producer, is_own: bool) -> bool:

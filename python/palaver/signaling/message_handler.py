@@ -626,6 +626,8 @@ class SignalingMessageHandler:
                 reply = None if entry.id is UNSET else codec.failure(entry.id, entry.error)
                 self._respond(caller, reply, None, batch)
             else:
+                if is_batch and caller.session.room is not None:  # an earlier entry may have begun an operation
+                    self._turns.finish_operation(caller.session.room.id)
                 size = len(memoryview(entry.params)) if is_batch else len(message)
                 if caller.anonymous is not None:  # the budget also counts the bytes around the params
                     size = max(size, len(message) // len(requests))

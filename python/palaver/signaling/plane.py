@@ -242,7 +242,9 @@ class SignalingPlane:
             clock=clock,
             wall=wall,
         )
-        media_control = MediaControlHandler(self.sessions, self.streams, live, self.peer_outcomes)
+        media_control = MediaControlHandler(
+            self.sessions, self.streams, live, self.peer_outcomes, self.admission.charge_work
+        )
         handlers = (
             auth,
             joins,

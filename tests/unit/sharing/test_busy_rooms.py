@@ -5,6 +5,7 @@ The simulated nodes count work instead of measuring it: each message, timer or s
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable
 from functools import partial
 from itertools import pairwise
@@ -16,7 +17,7 @@ from harness.simulation.nodes import Cluster, ClusterClient, Node
 from harness.simulation.plane import SDP
 from palaver.protocol.close_codes import CloseCode
 from palaver.rooms import turns
-from palaver.signaling import message
+from palaver.signaling import administration, message
 from palaver.signaling.administration import OPERATOR
 
 SIZE = 24
@@ -79,6 +80,7 @@ def count_sessions(node: Node, state: str | None = None) -> int:
 @pytest.fixture(autouse=True)
 def small_steps(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(turns, "ITEMS_PER_STEP", STEP)
+    monkeypatch.setattr(administration, "ITEMS_PER_STEP", STEP)
 
 
 @pytest.fixture
@@ -326,3 +328,87 @@ def test_partition_merge_of_a_large_room_is_spread_over_several_loop_iterations(
         cluster.clock.step()
         sizes.add(max(map(count_sessions, cluster.nodes.values())))
     assert sorted(sizes) == [*range(SIZE // 2, SIZE + 1, STEP)]
+
+
+# --- muting everybody ---
+
+EVERYBODY = {"target": {"allExcept": []}}
+
+
+class Speakers(Crowd):
+    """Crowd in which everybody shares a screen, which an unmute resumes. `host` is a moderator at the room's owner."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.host = self.cluster.enter_at(self.owner.name, "host", role="moderator")
+        self.room = self.owner.plane.sessions.rooms["room"]
+        for client in self.clients:
+            self.result(
+                client, client.request("createProducer", id=client.peer, transport="p2p", kind="video", source="screen")
+            )
+        self.cluster.advance(0.1)
+        for client in self.clients:
+            client.take()
+
+    def result(self, client: ClusterClient, request: int) -> Any:
+        self.advance_until(lambda: request in client.replies)
+        return client.result(request)
+
+    def count_paused(self) -> int:
+        return sum(producer.paused for producer in self.room.media.producers)
+
+
+@pytest.mark.parametrize("method", ["mute", "unmute"])
+def test_muting_everybody_is_spread_over_several_loop_iterations_and_complete_at_the_reply(method: str) -> None:
+    crowd = Speakers()
+    listener = crowd.at(crowd.owner)[0]
+    if method == "unmute":
+        crowd.result(crowd.host, crowd.host.request("mute", **EVERYBODY))
+        listener.take()
+    request, counts = crowd.host.request(method, **EVERYBODY), [0]
+    while request not in crowd.host.replies:
+        counts.append(len(listener.events))
+        crowd.cluster.clock.step()
+    assert max(after - before for before, after in pairwise(counts)) <= 3
+    assert crowd.result(crowd.host, request)["affected"] == SIZE
+    assert crowd.count_paused() == (SIZE if method == "mute" else 0)
+    assert crowd.room.mutes.covers("newcomer", "screen") == (method == "mute")
+    kinds = ("producerPaused", "mediaMuted") if method == "mute" else ("producerResumed", "mediaUnmuted")
+    events = [(event["event"], event["peer"]) for event in listener.take(*kinds) if event["peer"] != listener.peer]
+    assert events == [(kind, client.peer) for client in crowd.clients if client is not listener for kind in kinds]
+
+
+@pytest.mark.parametrize("way", ["at once", "in a busy room", "in a batch"])
+def test_next_request_of_a_moderator_follows_the_mute_of_everybody(way: str) -> None:
+    crowd = Speakers()
+    last = crowd.clients[-1]
+    requests = [
+        json.dumps({"jsonrpc": "2.0", "id": id, "method": method, "params": params}).encode()
+        for id, method, params in [(101, "mute", EVERYBODY), (102, "unmute", {"target": {"peer": last.peer}})]
+    ]
+    if way == "in a busy room":
+        crowd.occupy()
+    crowd.host.receive(*([b"[%b]" % b",".join(requests)] if way == "in a batch" else requests))
+    assert [crowd.result(crowd.host, id)["affected"] for id in (101, 102)] == [SIZE, 1]
+    assert crowd.count_paused() == SIZE - 1
+    assert not crowd.room.mutes.covers(f"person {SIZE - 1}", "screen")
+
+
+def test_mute_of_everybody_covers_a_producer_that_is_published_between_its_steps() -> None:
+    crowd = Speakers()
+    request = crowd.host.request("mute", **EVERYBODY)
+    crowd.advance_until(lambda: crowd.count_paused() == SIZE // 2)
+    first = crowd.at(crowd.owner)[0]
+    create = {"id": "late", "transport": "p2p", "kind": "audio", "source": "microphone"}
+    late = json.dumps({"jsonrpc": "2.0", "method": "createProducer", "params": create}).encode()
+    messages = crowd.owner.plane.messages
+    messages._handle_message(messages.caller(first), late)  # bypasses the room's queue, as a request does after a wait
+    assert crowd.result(crowd.host, request)["affected"] == crowd.count_paused() == SIZE + 1
+
+
+def test_mute_of_everybody_is_charged_to_the_rate_limit_although_it_waits(monkeypatch: pytest.MonkeyPatch) -> None:
+    crowd, charged = Speakers(), []
+    monkeypatch.setattr(type(crowd.owner.plane.admission), "_charge_extra", lambda *call: charged.append(call[-1]))
+    crowd.result(crowd.host, crowd.host.request("mute", **EVERYBODY))
+    assert len(charged) == 1
+    assert charged[0] >= 5 * SIZE  # a participant, a producer and three events each

@@ -34,10 +34,18 @@ from palaver.rooms.session_manager import SessionManager
 from palaver.rooms.speakers import HOLD_SECONDS
 from palaver.rooms.tracks import Consumer, Producer
 from palaver.settings import LiveSettings
-from palaver.signaling.administration import mute_as, participant_as_principal, unmute_as
+from palaver.signaling.administration import (
+    MuteSteps,
+    begin_bulk_mute,
+    finish_mutes,
+    is_bulk_mute,
+    mute_in_steps,
+    participant_as_principal,
+    unmute_in_steps,
+)
 from palaver.signaling.admission import require_publishing
 from palaver.signaling.media import StreamRouter, client_address
-from palaver.signaling.message import HandlerMethod, Message
+from palaver.signaling.message import HandlerMethod, Message, Resume, Wait
 
 log = logging.getLogger(__name__)
 
@@ -72,6 +80,7 @@ class MediaControlHandler:
     streams: StreamRouter
     settings: LiveSettings
     peer_outcomes: ConnectionOutcomes
+    charge_work: Callable[[Message], None]
 
     @property
     def routes(self) -> Mapping[str, HandlerMethod]:
@@ -85,15 +94,38 @@ class MediaControlHandler:
             "mediaError": self.media_error,
         }
 
-    @staticmethod
-    def mute(message: Message, params: Mute) -> MuteResult:
+    def mute(self, message: Message, params: Mute) -> MuteResult | Wait:
         """Mute the caller's own producers or, as a moderator, those of others. A lasting mute also covers later producers."""
-        return _change_mutes(partial(mute_as, is_lasting=params.lasting), message, params)
+        return self._change_mutes(partial(mute_in_steps, is_lasting=params.lasting), message, params)
 
-    @staticmethod
-    def unmute(message: Message, params: Mute) -> MuteResult:
+    def unmute(self, message: Message, params: Mute) -> MuteResult | Wait:
         """Unmute producers. Microphones and cameras of others stay paused; their owners are asked to unmute."""
-        return _change_mutes(unmute_as, message, params)
+        return self._change_mutes(unmute_in_steps, message, params)
+
+    def _change_mutes(self, change: Callable[..., MuteSteps], message: Message, params: Mute) -> MuteResult | Wait:
+        room, participant = message.room_and_participant
+        actor, turns = participant_as_principal(participant), self.sessions.turns
+        if isinstance(params.target, MuteTarget) and params.target.all_except is not None and actor.is_moderator:
+            message.work = room.dispatcher.count_outside_audience + len(room.media.producers)
+        revision, steps = room.rules.revision, change(room, actor, params.target)
+
+        def finish(result: MuteResult) -> MuteResult:
+            message.is_decision = room.rules.revision != revision
+            return result
+
+        if message.finish is not None or not is_bulk_mute(room, params.target):  # a program expects a result at once
+            return finish(finish_mutes(steps))
+        work_before = room.dispatcher.work - message.work
+        result = begin_bulk_mute(turns, room, steps)
+        if room.id not in turns.operations:
+            return finish(result())
+
+        def end(resume: Resume) -> None:
+            message.work = room.dispatcher.work - work_before
+            self.charge_work(message)  # the router does not charge a request that waits
+            resume(lambda: finish(result()))
+
+        return Wait(lambda resume: turns.after_operation(room.id, partial(end, resume)))
 
     # --- quality and statistics ---
 
@@ -278,14 +310,3 @@ def _is_listed_speaker(participant: Participant) -> bool:
 
 def _ignores_levels(room: Room, participant: Participant) -> bool:
     return participant.peer in room.speakers.heard_by_node or room.mutes.covers(participant.identity, "microphone")
-
-
-def _change_mutes(change: Callable[..., MuteResult], message: Message, params: Mute) -> MuteResult:
-    room, participant = message.room_and_participant
-    actor = participant_as_principal(participant)
-    if isinstance(params.target, MuteTarget) and params.target.all_except is not None and actor.is_moderator:
-        message.work = room.dispatcher.count_outside_audience + len(room.media.producers)
-    count = room.rules.revision
-    result = change(room, actor, params.target)
-    message.is_decision = room.rules.revision != count
-    return result
