@@ -24,8 +24,9 @@ MAX_LOOKUPS: Final = 100
 PAGE_ROOMS: Final = 250
 """Number of rooms that a node describes in one turn of its event loop."""
 
-Rooms = dict[str, tuple[int, bytes]]
-"""Term and encoded view of each room, by name. Thousands of decoded views would cause long garbage collections."""
+Rooms = dict[str, bytes]
+"""Encoded view of each room, by name. A container for each room, even a tuple, would bring on a full garbage collection."""
+_decode_view: Final = msgspec.msgpack.Decoder(RoomView).decode
 
 
 class RoomNames(Params):
@@ -60,7 +61,7 @@ class OpenRoomLister:
         if self._nodes and names - rooms.keys() and (lost := self._nodes.nodes_with_unknown_rooms()):
             raise _incomplete_list(lost[0].name or lost[0].id)
         found = sorted(rooms.keys() & names if names else rooms)
-        return (msgspec.msgpack.decode(rooms.pop(name)[1], type=RoomView) for name in found)
+        return (_decode_view(rooms.pop(name)) for name in found)
 
     async def _look_up(self, names: Iterable[str], rooms: Rooms) -> None:
         requests = (AdminRequest("getRoom", {"room": name}, {}) for name in names if name)
@@ -103,8 +104,8 @@ class OpenRoomLister:
 def _add_open(rooms: Rooms, views: Iterable[RoomView]) -> None:
     """Add the rooms that are open. Of two owners, the one with the greater term counts."""
     for view in views:
-        if view.epoch and (view.id not in rooms or view.term >= rooms[view.id][0]):
-            rooms[view.id] = view.term, msgspec.msgpack.encode(view)
+        if view.epoch and (view.id not in rooms or view.term >= _decode_view(rooms[view.id]).term):
+            rooms[view.id] = msgspec.msgpack.encode(view)
 
 
 def _incomplete_list(source: str) -> ProtocolError:

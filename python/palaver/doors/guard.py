@@ -21,7 +21,7 @@ from palaver.doors.websocket import DoorWebSocket, PendingSocket, new_socket_tab
 from palaver.gateway import ClientGateway
 from palaver.gateway.handshake import AcceptedUpgrade, Request, host_name, origin_refusal, upgrade_refusal
 from palaver.gateway.refusal import HttpRefusal
-from palaver.gateway.upgrade import availability_refusal, record_refusal
+from palaver.gateway.upgrade import DOOR_SECONDS, availability_refusal, record_refusal
 from palaver.net.turn_share import TurnShare
 from palaver.protocol.compression import ENCODING_RULE, ENCODINGS, decompress
 from palaver.protocol.errors import ProtocolError
@@ -45,6 +45,8 @@ would otherwise reach gateway.max_half_open, and keep resuming clients out."""
 REPLY_SHARE_SECONDS: Final = 0.012
 """Time of each turn of the event loop for building long replies, in seconds. A busy node has few turns before a request times
 out, and the doors' other requests must keep their own share."""
+REPLY_SECONDS: Final = DOOR_SECONDS - 2.0
+"""Time in which the reply to an HTTP request must be ready, in seconds. The gateway closes the socket at DOOR_SECONDS."""
 _RETRYABLE: Final = (HTTPStatus.SERVICE_UNAVAILABLE, HTTPStatus.TOO_MANY_REQUESTS)
 
 A = TypeVar("A", bound="AdmittedRequest")
@@ -103,8 +105,9 @@ class EntranceGuard:
 
     async def serve_http(self, entrance: HttpEntrance, request: web.Request) -> web.Response:
         """Admit an HTTP request, and return the response of the entrance's handler or a refusal."""
-        head = _head_of(request)
-        return await self._serve(entrance, head, partial(AdmittedHttpRequest, self, head, request), entrance.handler)
+        head, deadline = _head_of(request), self.sockets.loop.time() + REPLY_SECONDS
+        new_request = partial(AdmittedHttpRequest, self, head, request, deadline)
+        return await self._serve(entrance, head, new_request, entrance.handler)
 
     def serve_socket(self, entrance: SocketEntrance, head: RequestHead, pending: PendingSocket) -> None:
         """Start a task that admits a request for a WebSocket and runs the entrance's handler, or sends a refusal."""
@@ -278,10 +281,14 @@ class AdmittedHttpRequest(AdmittedRequest):
 
     _connection: DoorHttpConnection
 
-    def __init__(self, guard: EntranceGuard, head: RequestHead, http: web.Request, caller: _Caller) -> None:
+    def __init__(
+        self, guard: EntranceGuard, head: RequestHead, http: web.Request, deadline: float, caller: _Caller
+    ) -> None:
         super().__init__(guard, head, cast(DoorHttpConnection, http.protocol), caller)
         self.http = http
         """Request line and headers, as aiohttp presents them."""
+        self.deadline = deadline
+        """Time of the event loop's clock at which REPLY_SECONDS end."""
 
     async def read_body(self, max_bytes: int) -> bytes:
         """Return the decompressed body. Raise HttpError if it is too large, too slow or malformed, or ProtocolError."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 from collections import Counter
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack
@@ -10,7 +11,9 @@ from itertools import count, islice, product
 from pathlib import Path
 
 import aiohttp
+import msgspec
 import pytest
+from aiohttp.http_writer import StreamWriter
 from google.protobuf import json_format
 from livekit.protocol.egress import ListEgressRequest
 from livekit.protocol.room import (
@@ -33,9 +36,9 @@ from harness.suite.suites import for_soak
 from harness.suite.waiting import poll_until, wait_until
 from palaver.admin import open_rooms
 from palaver.admin.requests import AdminRequest, decode_response
-from palaver.admin.schemas import RoomPage
+from palaver.admin.schemas import RoomPage, RoomView
 from palaver.doors import guard
-from palaver.doors.livekit import room_service
+from palaver.doors.livekit import room_service, twirp
 from palaver.net.turn_share import TurnShare
 from palaver.server import Admin
 from palaver.sharing import owner_requests
@@ -120,6 +123,51 @@ async def test_long_reply_is_built_and_converted_to_json_over_many_turns(
         assert calling.result() == expected
         assert work.total() > 2 * size
         assert max(work.values()) <= 2 * share  # this test's turns may straddle two of the loop's
+
+
+@pytest.mark.parametrize("encoding", ["json", "protobuf"])
+async def test_long_reply_is_never_written_in_one_piece(
+    pair: Pair, monkeypatch: pytest.MonkeyPatch, encoding: str
+) -> None:
+    expected = ListRoomsResponse.FromString(
+        (await call_api(pair.asked, pair.token, "ListRooms", ListRoomsRequest())).body
+    )
+    monkeypatch.setattr(twirp, "CHUNK_BYTES", 500)
+    monkeypatch.setattr(twirp, "BATCH_ITEMS", 4)
+    sizes, write = [], StreamWriter.write
+    monkeypatch.setattr(StreamWriter, "write", lambda self, chunk: sizes.append(len(chunk)) or write(self, chunk))
+    url = f"{http_url(pair.asked)}/twirp/livekit.RoomService/ListRooms"
+    headers = {"Authorization": f"Bearer {pair.token}", "Content-Type": f"application/{encoding}"}
+    async with aiohttp.request("POST", url, data=b"{}" if encoding == "json" else b"", headers=headers) as response:
+        body = await response.read()
+    is_json = encoding == "json"
+    assert (json_format.Parse(body, ListRoomsResponse()) if is_json else ListRoomsResponse.FromString(body)) == expected
+    assert sum(sizes) >= len(body) == response.content_length
+    assert max(sizes) < len(body) / 4
+
+
+async def test_collected_rooms_do_not_count_towards_a_garbage_collection(pair: Pair) -> None:
+    response = await pair.asked.node.admin_service.door_api.execute(
+        AdminRequest("getRoom", {"room": pair.rooms[0]}, {})
+    )
+    view, rooms = decode_response(response, RoomView), {}
+    gc.disable()
+    try:
+        before = gc.get_count()[0]
+        open_rooms._add_open(rooms, (msgspec.structs.replace(view, id=str(number)) for number in range(5000)))
+        assert gc.get_count()[0] - before < 500
+    finally:
+        gc.enable()
+    assert len(rooms) == 5000
+
+
+async def test_list_that_takes_too_long_fails_with_the_cause(pair: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
+    with monkeypatch.context() as patch:
+        patch.setattr(guard, "REPLY_SECONDS", 0.0)
+        code, body = await call_api(pair.asked, pair.token, "ListRooms", ListRoomsRequest())
+    assert code == "deadline_exceeded"
+    assert b"the list was not ready within 18 s" in body
+    assert await pair.list_rooms() == pair.rooms
 
 
 async def test_page_is_full_although_one_node_has_more_than_its_share(pair: Pair) -> None:

@@ -6,7 +6,8 @@ See https://twitchtv.github.io/twirp/docs/spec_v7.html.
 from __future__ import annotations
 
 import logging
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from contextlib import asynccontextmanager, nullcontext
 from functools import partial
 from http import HTTPStatus
 from typing import Final, NamedTuple
@@ -17,13 +18,14 @@ from google.protobuf import json_format
 from google.protobuf.message import Message
 
 from palaver.doors.entrance import Entrance, HttpEntrance
-from palaver.doors.guard import AdmittedHttpRequest
+from palaver.doors.guard import REPLY_SECONDS, AdmittedHttpRequest
 from palaver.doors.livekit.parsing import parse_json, parse_protobuf
 from palaver.doors.livekit.request_fields import unsupported_fields
 from palaver.doors.requests import SERVER_TOKEN_STATUS
 from palaver.doors.server import MAX_BODY_BYTES
 from palaver.errors import PalaverError
 from palaver.rooms.rights import Claims
+from palaver.timeouts import timeout_at
 
 log = logging.getLogger(__name__)
 
@@ -56,6 +58,10 @@ GUARD_CODES: Final[Mapping[int, str]] = {
 """Error code for each HTTP status with which the guard refuses a request. All other statuses become `internal`."""
 FREQUENT_METHODS: Final = ("List", "Get", "SendData")
 """Prefixes of the methods that change no room. Their calls are logged at the level debug, and all others at the level info."""
+CHUNK_BYTES: Final = 64 * 1024
+"""Size of the chunks in which a long reply is kept and written, in bytes. Copying 20,000 rooms at once takes about 60 ms."""
+BATCH_ITEMS: Final = 50
+"""Number of a list's items that are serialized as Protobuf at once."""
 PROTOBUF: Final = "application/protobuf"
 JSON: Final = "application/json"
 CORS: Final = {"Access-Control-Allow-Origin": "*"}
@@ -116,15 +122,20 @@ class TwirpServer:
         try:
             if field := next(unsupported_fields(message), None):
                 raise TwirpError("invalid_argument", f"{field} of {message.DESCRIPTOR.name} is not supported")
-            claims = await self._with_current_role(request.claims)
-            response = await method.handler(message, claims, *([request] if method.needs_http else []))
+            # Only lists take that long. They change nothing, and can therefore be cancelled.
+            async with _time_limit(request) if name.startswith("List") else nullcontext():
+                claims = await self._with_current_role(request.claims)
+                response = await method.handler(message, claims, *([request] if method.needs_http else []))
+                chunks = await _join_chunks((_encode_json if is_json else _encode_protobuf)(response, request))
         except TwirpError as error:
             _log_call(request, name, error.code)
             return _error_response(error.code, str(error))
         _log_call(request, name, "ok")
-        if is_json:
-            return web.Response(body=await _encode_json(response, request), content_type=JSON, headers=CORS)
-        return web.Response(body=response.SerializeToString(), content_type=PROTOBUF, headers=CORS)
+        return web.Response(
+            body=chunks[0] if len(chunks) == 1 else request.in_turns(chunks),
+            content_type=JSON if is_json else PROTOBUF,
+            headers=CORS | {"Content-Length": str(sum(map(len, chunks)))},
+        )
 
     def _method_of(self, request: web.Request) -> tuple[str, Method]:
         """Return the name of the requested method, and the method. Raise TwirpError."""
@@ -142,19 +153,61 @@ class TwirpServer:
         return name, method
 
 
-async def _encode_json(response: Message, request: AdmittedHttpRequest) -> bytes:
-    """Return the JSON form of a response, and remove its lists of messages, which are converted over several turns."""
+@asynccontextmanager
+async def _time_limit(request: AdmittedHttpRequest) -> AsyncIterator[None]:
+    """Cancel the block and raise TwirpError while an error can still reach the client."""
+    try:
+        async with timeout_at(request.deadline):
+            yield
+    except TimeoutError:
+        cause = f"the list was not ready within {REPLY_SECONDS:g} s, because it is too long or the cluster too busy"
+        raise TwirpError("deadline_exceeded", cause) from None
+
+
+def _lists_of(response: Message) -> dict[str, Sequence[Message]]:
+    """Return the lists of messages in a response that are not empty, by field name."""
+    fields = response.ListFields()
+    return {field.name: items for field, items in fields if field.message_type and isinstance(items, Sequence)}
+
+
+async def _encode_json(response: Message, request: AdmittedHttpRequest) -> AsyncIterator[bytes]:
+    """Yield the JSON form of a response, and remove its lists of messages, which are converted over several turns."""
     to_dict = partial(
         json_format.MessageToDict, preserving_proto_field_name=True, always_print_fields_with_no_presence=True
     )
-    lists: dict[str, list[msgspec.Raw]] = {}
-    for field, items in response.ListFields():
-        if field.message_type is not None and isinstance(items, Sequence):
-            lists[field.name] = [
-                msgspec.Raw(msgspec.json.encode(to_dict(item))) async for item in request.in_turns(items)
-            ]
-            response.ClearField(field.name)
-    return msgspec.json.encode(to_dict(response) | lists)
+    lists, separator = _lists_of(response), b"{"
+    for name, items in lists.items():
+        separator += msgspec.json.encode(name) + b":["
+        async for item in request.in_turns(items):
+            yield separator + msgspec.json.encode(to_dict(item))
+            separator = b","
+        separator = b"],"
+        response.ClearField(name)
+    rest = {name: value for name, value in to_dict(response).items() if name not in lists}
+    yield (separator if rest else separator.removesuffix(b",")) + msgspec.json.encode(rest).removeprefix(b"{")
+
+
+async def _encode_protobuf(response: Message, request: AdmittedHttpRequest) -> AsyncIterator[bytes]:
+    """Yield the Protobuf form of a response, and remove its long lists, which are serialized over several turns.
+
+    A parser merges concatenated messages, and appends their lists (protobuf.dev/programming-guides/encoding/#last-one-wins).
+    """
+    for name, items in _lists_of(response).items():
+        if len(items) > BATCH_ITEMS:
+            async for start in request.in_turns(range(0, len(items), BATCH_ITEMS)):
+                yield type(response)(**{name: items[start : start + BATCH_ITEMS]}).SerializeToString()
+            response.ClearField(name)
+    yield response.SerializeToString()
+
+
+async def _join_chunks(pieces: AsyncIterator[bytes]) -> list[bytearray]:
+    """Join the pieces of a body into chunks of about CHUNK_BYTES."""
+    chunks = [bytearray()]
+    async for piece in pieces:
+        if len(chunks[-1]) >= CHUNK_BYTES:
+            chunks.append(bytearray())
+        chunks[-1] += piece
+    return chunks
 
 
 async def _answer_preflight(request: AdmittedHttpRequest) -> web.Response:
