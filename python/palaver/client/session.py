@@ -547,7 +547,7 @@ class Session:
         timestamp, sent = int(time.time() * 1000), time.monotonic()
         params = {"t": timestamp, "rttMs": rtt, "seqSeen": self.last_seq, "mayWait": True}
         reply = await self.call_now("heartbeat", params, seconds=seconds)
-        waited = (reply.get("t", timestamp) - timestamp) / 1000
+        waited = max(0, reply.get("t", timestamp) - timestamp - 1) / 1000  # the node's clock counts whole milliseconds
         self.rtt_seconds, self._has_missed_heartbeat = max(0.0, time.monotonic() - sent - waited), False
         if "nodes" in reply:
             self._nodes.set_cluster_urls(reply["nodes"])

@@ -142,7 +142,7 @@ async def test_round_trip_time_of_the_python_client_lacks_the_wait():
         table = node.node.gateway.table
         ticks, began = ManualTicks(table), time.monotonic()
         await asyncio.gather(ada._session._heartbeat(TIMEOUT_SECONDS), ticks.tick_after(newest(table), WAIT_MS))
-        assert 0 <= ada.rtt_seconds <= time.monotonic() - began - (WAIT_MS - 1) / 1000
+        assert 0 < ada.rtt_seconds <= time.monotonic() - began - (WAIT_MS - 2) / 1000
 
 
 async def test_pings_of_the_doors_wait_for_the_tick_but_the_probe_for_a_claimed_id_does_not():
