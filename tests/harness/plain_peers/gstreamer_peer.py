@@ -78,10 +78,11 @@ class Connection:
 def main():
     Gst.init(None)
     signaling = Signaling()
-    connection = None
-    if ROLE == "call":
+    # Before the join, because a pipeline can take longer to start than the 2 s after which a page offers by itself.
+    connection = Connection(signaling) if ROLE == "call" else None
+    signaling.join()
+    if connection is not None:
         signaling.peer, signaling.generation = signaling.joined["peers"][0]["peer"], 1
-        connection = Connection(signaling)
         connection.describe("offer", signaling.send_offer)
     while True:
         name, event = signaling.next_event()

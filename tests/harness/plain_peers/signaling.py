@@ -15,6 +15,8 @@ class Signaling:
     def __init__(self):
         self.transport, self.peer, self.generation = "p2p", None, 0
         self._ids = itertools.count(1)
+
+    def join(self):
         self._socket = connect(URL, proxy=None).__enter__()
         self.request("join", room=ROOM, token=TOKEN, call="p2p")
         self.joined = json.loads(self._socket.recv())["result"]
