@@ -52,6 +52,7 @@ async def add_candidates(connection, candidates):
 
 async def main():
     signaling, connection = Signaling(), new_connection()
+    signaling.join()
     if ROLE == "call":
         signaling.peer, signaling.generation = signaling.joined["peers"][0]["peer"], 1
         await connection.setLocalDescription(await connection.createOffer())
