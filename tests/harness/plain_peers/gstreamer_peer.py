@@ -78,12 +78,19 @@ class Connection:
 def main():
     Gst.init(None)
     signaling = Signaling()
-    # Before the join, because a pipeline can take longer to start than the 2 s after which a page offers by itself.
-    connection = Connection(signaling) if ROLE == "call" else None
-    signaling.join()
-    if connection is not None:
+
+    def join_and_offer(sdp):
+        """Join only now, because the first offer can take longer than the 2 s after which a page offers by itself."""
+        signaling.join()
         signaling.peer, signaling.generation = signaling.joined["peers"][0]["peer"], 1
-        connection.describe("offer", signaling.send_offer)
+        signaling.send_offer(sdp)
+
+    connection = None
+    if ROLE == "call":
+        connection = Connection(signaling)
+        connection.describe("offer", join_and_offer)
+    else:
+        signaling.join()
     while True:
         name, event = signaling.next_event()
         if name == "transportOffer":
