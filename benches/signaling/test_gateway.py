@@ -57,7 +57,6 @@ class Pair:
             close_seconds=3.0,
             linger_seconds=1.0,
         )
-        self.table.start()
         loop: Any = Wire()
         self.table.loop = loop  # all other steps need no event loop
         self.wires: list[Wire] = []
