@@ -21,7 +21,7 @@ from palaver.admin.open_rooms import OpenRoomLister
 from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.requests import AdminRequest
 from palaver.admin.rooms import FOR_LIVEKIT
-from palaver.admin.schemas import MAX_PAGE, ParticipantPage, ParticipantView, RoomView
+from palaver.admin.schemas import ParticipantPage, ParticipantView, RoomView
 from palaver.doors.guard import AdmittedRequest
 from palaver.doors.livekit.data_packets import DEFAULT_TOPIC, MAX_SERVER_DATA, data_of
 from palaver.doors.livekit.data_track_router import describe_data_tracks
@@ -40,6 +40,8 @@ from palaver.signaling.plane import SignalingPlane
 
 T = TypeVar("T")
 
+PAGE_PARTICIPANTS: Final = 200
+"""Number of participants that a room's owner describes in one turn of its event loop."""
 CODES: Final = {
     "invalid_params": "invalid_argument",
     "too_large": "invalid_argument",
@@ -213,7 +215,7 @@ class RoomService:
         cursor: str | None = ""
         try:
             while cursor is not None:
-                query = {"limit": str(MAX_PAGE), "cursor": cursor}
+                query = {"limit": str(PAGE_PARTICIPANTS), "cursor": cursor}
                 page = await self._list(request.room, query)
                 async for view in http.in_turns(page.participants):
                     if _may_see(claims, view):
