@@ -268,7 +268,11 @@ class ConnectionTable:
     def tick(self, due_at: float = math.inf) -> None:
         """Handle routine requests and expired deadlines, and send keepalives. Called by the timer, and by tests."""
         if self.poller is not None and self._next_slice is None:
-            self.poller.defers_routine = self.may_defer_routine and len(self.sockets) >= MIN_DEFERRING_CONNECTIONS
+            is_punctual = (
+                time.monotonic() - due_at < TICK_SECONDS
+            )  # long turns batch by themselves, and leave no time to wait
+            has_many = len(self.sockets) >= MIN_DEFERRING_CONNECTIONS
+            self.poller.defers_routine = self.may_defer_routine and has_many and is_punctual
             self._deliver_routine(self.poller, due_at, self.outboxes.messages_out)
         now = self.clock()
         self.outboxes.send_keepalives(now, QUIET_SECONDS, KEEPALIVE_FRAMES if self.sends_keepalives() else None)

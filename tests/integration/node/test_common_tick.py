@@ -109,6 +109,9 @@ async def test_only_routine_requests_wait_for_the_tick_and_any_other_takes_them_
         seen = [event["method"] for event in bob.events]
         assert seen.index("activeSpeakers") < seen.index("message")
 
+        table.tick(due_at=time.monotonic() - TICK_SECONDS)
+        assert (await ada.call("heartbeat", t=5, mayWait=True))["t"] == 5, "nothing waits after a late tick"
+
 
 async def test_slices_of_one_tick_answer_everybody_with_one_write_unless_other_work_needs_one(monkeypatch):
     monkeypatch.setattr(connection_table, "ROUTINE_SLICE_SECONDS", 0)
