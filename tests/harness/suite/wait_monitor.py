@@ -59,6 +59,7 @@ class WaitMonitor:
     def __init__(self) -> None:
         command, pipe = [sys.executable, "-I", "-S", __file__], subprocess.PIPE
         self._process = subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True, process_group=0)
+        self.waits_since(time.monotonic())  # a sampler that starts late would miss the waits of the first test
 
     def waits_since(self, began: float) -> dict[str, float]:
         """Return `longest_waits` since a monotonic time."""
