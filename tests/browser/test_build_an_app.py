@@ -210,8 +210,9 @@ async def test_a_renewed_token_keeps_the_session_of_the_react_call(meeting: Meet
 
 async def test_the_embedded_call_element_shows_names_and_working_buttons(meeting: Meeting, calls: Calls) -> None:
     calls.write("page/call.html", *shown("An embedded call", "html"))
-    anna, ben = await join_as_two_people(meeting, f"{calls.url}/call.html")
-    theirs = ben.locator("palaver-tile", has_text="anna")
+    # The people of earlier tests keep their seats in this room for the grace period, so this name is new.
+    anna, ben = await join_as_two_people(meeting, f"{calls.url}/call.html", "annika", "ben")
+    theirs = ben.locator("palaver-tile", has_text="annika")
     microphone = anna.get_by_role("button", name="Microphone")
     await expect(microphone).to_have_attribute("aria-pressed", "true")
     await microphone.click()
