@@ -102,8 +102,8 @@ def test_libraries_whose_private_names_are_used_are_bounded_by_the_tested_minor_
     assert libraries >= {"aiohttp", "aioice", "aiortc"}
     requirements = {name_of(requirement): requirement for requirement in (*NEEDED, *EXTRA)}
     for name in (name_of(home) for library in libraries for home in distributions_by_module()[library]):
-        major, minor, *_ = version(name).split(".")
-        assert requirements[name].endswith(f",<{major}.{int(minor) + 1}")
+        major, minor, patch, *_ = *version(name).split("."), "0"
+        assert requirements[name].endswith((f",<{major}.{int(minor) + 1}", f",<{major}.{minor}.{int(patch) + 1}"))
 
 
 def test_the_dev_extra_includes_the_optional_dependencies() -> None:
