@@ -19,6 +19,7 @@ from msgspec import Meta
 from msgspec import inspect as schema
 
 from palaver.admin import participants, recordings, relay_clients, schemas
+from palaver.base.token_issuing import SourceName
 from palaver.protocol.joins import JoinAuthorizationRequest, JoinAuthorizationResponse
 from palaver.protocol.methods.invitation import Invitation, RevokeInvitationResult
 from palaver.protocol.methods.media_control import MuteResult
@@ -28,7 +29,6 @@ from palaver.protocol.methods.session import Empty
 from palaver.protocol.types import CallKind, Result, Role
 from palaver.protocol.webhooks import WebhookEvent
 from palaver.server.encoding import ID_FIELDS
-from palaver.token_issuing import SourceName
 
 PACKAGE: Final = Path(__file__).resolve().parent.parent / "python/palaver/server"
 

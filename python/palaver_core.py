@@ -12,14 +12,14 @@ __all__ = [*_core_names]
 # The package palaver-core adds the rest of this file.
 from typing import TYPE_CHECKING
 
+from palaver.cluster.membership.bootstrap import BootstrapConfig
+from palaver.cluster.membership.cluster import Cluster
+from palaver.cluster.membership.manager import ClusterManager
+from palaver.cluster.membership.memory_transport import MemoryNetwork, MemoryTransport
+from palaver.cluster.membership.transport import Transport, TransportError
+from palaver.cluster.membership.udp_transport import UdpTransport
 from palaver.core.metrics_tracker import MetricsTracker
 from palaver.errors import SettingsError
-from palaver.gossip.bootstrap import BootstrapConfig
-from palaver.gossip.cluster import Cluster
-from palaver.gossip.manager import ClusterManager
-from palaver.gossip.memory_transport import MemoryNetwork, MemoryTransport
-from palaver.gossip.transport import Transport, TransportError
-from palaver.gossip.udp_transport import UdpTransport
 from palaver.observe.diagnostic_tool import DiagnosticTool
 
 __all__ += [

@@ -15,13 +15,13 @@ import pytest
 from harness.programs.program_import import import_program
 from harness.simulation.plane import Stage
 from palaver import cluster, gateway, signaling
+from palaver.cluster.rooms.replica.snapshot import restore_room, take_snapshot
 from palaver.core import _native
 from palaver.features.leases.table import RoomLeases
 from palaver.protocol.methods.table import METHODS
 from palaver.rooms.event_dispatcher import EventDispatcher
 from palaver.rooms.participant import Participant
 from palaver.rooms.room import Room
-from palaver.sharing.replica.snapshot import restore_room, take_snapshot
 from palaver.signaling import SessionHandler, SessionManager, SignalingSession
 
 ROOT = Path(__file__).parent.parent

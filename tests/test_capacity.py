@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from palaver.bench.scenario import HeartbeatStage, JoinsStage, RelayStage, TrickleStage, load_preset
+from palaver.cli.bench.scenario import HeartbeatStage, JoinsStage, RelayStage, TrickleStage, load_preset
 from palaver.settings import ClusterSettings, GatewaySettings
 
 pytestmark = pytest.mark.quick

@@ -23,12 +23,12 @@ from palaver import core
 from palaver.app import RunningNode
 from palaver.cli.app import build_app
 from palaver.client import placement
+from palaver.cluster.rooms.wire import Message
 from palaver.doors.livekit.section_map import NegotiationPacer
 from palaver.node.health import ISSUE_RULES
 from palaver.protocol.errors import REASONS
 from palaver.settings import LimitSettings, LiveSettings, Settings, read
 from palaver.settings.describe import all_settings
-from palaver.sharing.wire import Message
 
 pytestmark = pytest.mark.quick
 

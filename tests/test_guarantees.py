@@ -7,7 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from palaver.links.port import MAX_STALL_SECONDS
+from palaver.cluster.links.port import MAX_STALL_SECONDS
+from palaver.cluster.rooms.local_rooms import REPLICATION_DELAY_SECONDS
+from palaver.cluster.rooms.roster import SETTLE_TIMEOUT_SECONDS
 from palaver.protocol import events
 from palaver.protocol.methods.lease import MAX_HOLD_MS
 from palaver.protocol.methods.table import METHODS
@@ -17,8 +19,6 @@ from palaver.rooms.rules.room_rules import KEPT_DELETED_KEYS
 from palaver.rooms.session_manager import MAX_GRACE_EXTENSION_SECONDS
 from palaver.rooms.standings import RETURN_SECONDS
 from palaver.settings import AgentSettings, LimitSettings
-from palaver.sharing.local_rooms import REPLICATION_DELAY_SECONDS
-from palaver.sharing.roster import SETTLE_TIMEOUT_SECONDS
 
 PAGE = " ".join((Path(__file__).parent.parent / "docs/guarantees.md").read_text("utf-8").split())
 

@@ -90,7 +90,7 @@ class MeasuredNode(NamedTuple):
 @contextmanager
 def measured_node(python: str = sys.executable) -> Iterator[MeasuredNode]:
     """Run a node with TLS and its default limits, after one call by each protocol has loaded its code."""
-    asked = [python, "-c", "from palaver.version import VERSION; print(VERSION)"]
+    asked = [python, "-c", "import palaver; print(palaver.__version__)"]
     version = subprocess.check_output(asked, text=True).strip()
     with tempfile.TemporaryDirectory() as folder, ExitStack() as stack:
         certificate = issue_certificate(stack)

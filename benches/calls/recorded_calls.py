@@ -32,7 +32,7 @@ from benches.common.page import Check, Section, describe_origin, options, report
 from benches.common.pairs import LOAD_CORE
 from benches.media.media_doors import LOOPBACK, NATIVE
 from harness.suite.waiting import wait_until
-from palaver.bench.server_process import ServerProcess
+from palaver.cli.bench.server_process import ServerProcess
 from palaver.client import TestTone, connect
 from palaver.observe.memory_usage import private_bytes
 from palaver.recording.part_folder import media_files, read_index

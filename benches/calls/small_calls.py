@@ -39,8 +39,8 @@ from benches.media.media_callers import Callers, PacketCounts
 from benches.media.media_doors import LOOPBACK, NATIVE, PalaverSignaling
 from benches.media.media_floor import AUDIO_PACKETS_PER_SECOND, FRAMES, AudioCallsFloor, packets_per_frame
 from benches.program import require_arrival
-from palaver.bench.load_test import raise_file_limit
-from palaver.bench.server_process import ServerProcess
+from palaver.cli.bench.load_test import raise_file_limit
+from palaver.cli.bench.server_process import ServerProcess
 
 BUSIEST_THREAD_BARS: Final = {2: (60, 55), 4: (35, 30)}
 """Bar and goal for the busiest thread's share of the work in percent, by the number of threads."""

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 import trustme
 
-from palaver.bench.plan import Tls
+from palaver.cli.bench.plan import Tls
 
 HOST = "127.0.0.1"
 

@@ -19,15 +19,15 @@ from benches.common.server import PEERS, SERVER_CORE, STOP_SECONDS
 from benches.common.tuned_paths import read_totals, require_tuned_paths
 from benches.program import WorkMissing
 from harness.processes.process import NodeProcess
-from palaver.bench.load_test import LoadTestRun, RunMeasurement
-from palaver.bench.plan import PhaseDurations, Plan
-from palaver.bench.plan_builder import JOIN_TOKENS, build_plan
-from palaver.bench.result_warnings import UNSENT_SHARE
-from palaver.bench.results import LoadTestResults, results_of
-from palaver.bench.scenario import Scenario
-from palaver.bench.server_process import ServerProcess
-from palaver.bench.target import parse_target
-from palaver.cli.bench import token_maker
+from palaver.cli.bench.command import token_maker
+from palaver.cli.bench.load_test import LoadTestRun, RunMeasurement
+from palaver.cli.bench.plan import PhaseDurations, Plan
+from palaver.cli.bench.plan_builder import JOIN_TOKENS, build_plan
+from palaver.cli.bench.result_warnings import UNSENT_SHARE
+from palaver.cli.bench.results import LoadTestResults, results_of
+from palaver.cli.bench.scenario import Scenario
+from palaver.cli.bench.server_process import ServerProcess
+from palaver.cli.bench.target import parse_target
 
 CONFIG = ROOT / "benches" / "gateway.toml"
 LOG = PEERS / "palaver.log"

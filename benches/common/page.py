@@ -22,7 +22,7 @@ from importlib import import_module
 from pathlib import Path
 from typing import Final, NamedTuple, Protocol
 
-from palaver import version
+from palaver.base import version
 
 ROOT = Path(__file__).parents[2]
 BENCHMARK_PAGES: Final = (

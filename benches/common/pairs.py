@@ -21,9 +21,9 @@ from typing import Final, NamedTuple, Protocol
 
 from benches.common.ratio import Ratio
 from benches.program import WorkMissing
-from palaver.bench.load_test import LoadGeneratorReport, LoadTestRun, RunMeasurement
-from palaver.bench.plan import PhaseDurations
-from palaver.bench.plan_builder import JOIN_TOKENS
+from palaver.cli.bench.load_test import LoadGeneratorReport, LoadTestRun, RunMeasurement
+from palaver.cli.bench.plan import PhaseDurations
+from palaver.cli.bench.plan_builder import JOIN_TOKENS
 
 LOAD_CORE = max(os.sched_getaffinity(0))
 """Core of the clients. The servers have another one, unless there is only one."""

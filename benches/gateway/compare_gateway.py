@@ -39,11 +39,11 @@ from benches.common.pairs import (
 from benches.gateway.gateway_memory import measure_plain_memory, measure_tls_memory
 from benches.gateway.gateway_rivals import C_RELAY, RIVALS, build_c_relay, rival_plan, serve
 from benches.program import Skipped, WorkMissing, reason_of
-from palaver.bench.load_test import LoadTestRun
-from palaver.bench.plan import PhaseDurations, Plan
-from palaver.bench.plan_builder import JOIN_TOKENS
-from palaver.bench.scenario import load_preset, with_options
-from palaver.bench.server_process import ServerProcess
+from palaver.cli.bench.load_test import LoadTestRun
+from palaver.cli.bench.plan import PhaseDurations, Plan
+from palaver.cli.bench.plan_builder import JOIN_TOKENS
+from palaver.cli.bench.scenario import load_preset, with_options
+from palaver.cli.bench.server_process import ServerProcess
 
 MEMORY, TLS = "memory", "tls"
 PLAIN, SECURE, EARLIER = "Palaver without TLS", "Palaver with TLS", "Palaver of the other checkout"

@@ -30,12 +30,12 @@ from benches.common.page import ROOT, Row, commit, options, print_results
 from benches.common.pairs import TIMING, MeasuredServer
 from benches.common.server import SERVER_CORE
 from benches.gateway.compare_gateway import RELAY
-from palaver.bench.load_test import LoadTestRun, raise_file_limit
-from palaver.bench.plan_builder import build_plan
-from palaver.bench.scenario import load_preset, with_options
-from palaver.bench.server_process import find_listener
-from palaver.bench.target import parse_target
-from palaver.cli.bench import token_maker
+from palaver.cli.bench.command import token_maker
+from palaver.cli.bench.load_test import LoadTestRun, raise_file_limit
+from palaver.cli.bench.plan_builder import build_plan
+from palaver.cli.bench.scenario import load_preset, with_options
+from palaver.cli.bench.server_process import find_listener
+from palaver.cli.bench.target import parse_target
 
 BURSTS = 12
 FLAGS = "--json --port 0 --http-port 0 --gossip-port 0"

@@ -9,7 +9,7 @@ from typing import Final
 from benches.common.loaded_node import LoadedNode
 from benches.common.page import Row, check_bars
 from benches.common.ratio import format_ratio
-from palaver.bench.scenario import load_preset, with_options
+from palaver.cli.bench.scenario import load_preset, with_options
 
 PLAIN_ROWS: Final = (
     ("memory per session after traffic", "idle", {"sessions": 4000}, (20, 15)),

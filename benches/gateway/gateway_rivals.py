@@ -13,8 +13,8 @@ from typing import Final
 from benches.common.page import ROOT
 from benches.common.server import PEERS, Server
 from benches.program import compile_c
-from palaver.bench.plan import Client, Message, MessageFlow, PhaseDurations, Plan, Stage
-from palaver.bench.sample_sdp import candidate, offer
+from palaver.cli.bench.plan import Client, Message, MessageFlow, PhaseDurations, Plan, Stage
+from palaver.cli.bench.sample_sdp import candidate, offer
 
 SOURCES: Final = ROOT / "benches" / "peers" / "gateway"
 C_RELAY, UVLOOP_RELAY = "C epoll relay", "uvloop relay"

@@ -10,10 +10,10 @@ from msgspec.structs import replace
 from benches.common.loaded_node import LoadedNode
 from benches.common.pairs import TIMING, Effort, MeasuredServer, NoMessages, Pair, measure
 from benches.common.server import PEERS
-from palaver.bench.load_test import LoadTestRun
-from palaver.bench.plan import PhaseDurations
-from palaver.bench.scenario import JoinsStage, RelayStage, Scenario
-from palaver.bench.server_process import select_node
+from palaver.cli.bench.load_test import LoadTestRun
+from palaver.cli.bench.plan import PhaseDurations
+from palaver.cli.bench.scenario import JoinsStage, RelayStage, Scenario
+from palaver.cli.bench.server_process import select_node
 from palaver.settings import LimitSettings
 
 CLIENTS_PER_PROCESS = 64

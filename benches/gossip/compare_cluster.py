@@ -26,7 +26,7 @@ from benches.common.ratio import format_ratio
 from benches.gossip.cluster_sides import CLUSTERS, ClusterUnderTest, serf_program
 from benches.program import Skipped
 from harness.networks.host_network import missing_requirement
-from palaver.bench.server_process import ServerProcess
+from palaver.cli.bench.server_process import ServerProcess
 
 NODES = 20
 SETTLE_SECONDS = 10.0

@@ -182,7 +182,10 @@ def measure_rust(is_quick: bool) -> Iterator[tuple[str, float]]:
         cargo_bench("palaver-figures", "core", "--quiet", *options, is_quick=is_quick, CRITERION_HOME=folder)
         for results in Path(folder).glob("*/**/new/benchmark.json"):
             estimates = json.loads((results.parent / "estimates.json").read_text())
-            yield "bench/" + json.loads(results.read_text())["directory_name"], estimates["median"]["point_estimate"]
+            yield (
+                "cli/bench/" + json.loads(results.read_text())["directory_name"],
+                estimates["median"]["point_estimate"],
+            )
 
 
 def measure_engine(is_quick: bool) -> Iterator[tuple[str, float]]:

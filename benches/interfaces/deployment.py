@@ -31,7 +31,7 @@ from harness.processes.formation import poll_until_formed
 from harness.processes.process import TOLERATES_STALLS, NodeProcess, write_settings
 from harness.processes.settings import KEY_ID
 from harness.programs.npm import node_command
-from palaver.bench.server_process import ServerProcess
+from palaver.cli.bench.server_process import ServerProcess
 
 T = TypeVar("T")
 

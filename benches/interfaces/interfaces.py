@@ -24,7 +24,7 @@ from benches.common.loaded_node import print_progress
 from benches.common.page import Check, Section, check_bars, describe_origin, options, report
 from benches.interfaces.deployment import FOLLOWERS, Deployment, running_deployment
 from benches.interfaces.steps import ENDING, FILLING, LEFT_OUT, REQUESTS, TENFOLD, WEBHOOKS, Site, Step, check_coverage
-from palaver.bench.server_process import ServerProcess
+from palaver.cli.bench.server_process import ServerProcess
 
 USUAL_ROOMS: Final = 2000
 ROUNDS: Final = 3

@@ -48,8 +48,8 @@ from benches.media.media_pages import change_layers
 from benches.program import MIN_ARRIVED, Skipped, WorkMissing
 from harness.browsers.browser import chromium_path
 from harness.suite.uses import require
-from palaver.bench.load_test import raise_file_limit
-from palaver.bench.server_process import ServerProcess
+from palaver.cli.bench.load_test import raise_file_limit
+from palaver.cli.bench.server_process import ServerProcess
 
 CALLERS: Final = ROOT / "target" / "release" / "palaver-callers"
 OURS: Final = "palaver"

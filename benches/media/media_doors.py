@@ -21,7 +21,7 @@ from benches.media import janus
 from benches.media.media_callers import Callers, Refused
 from harness.networks.ports import free_port
 from palaver.client import Client, connect
-from palaver.sdp import Description
+from palaver.protocol.sdp import Description
 from palaver.settings.addresses import host_addresses
 
 PEERS: Final = ROOT / ".peers" / "media"

@@ -13,7 +13,7 @@ from typing import Final
 
 from benches.common.server import Server
 from benches.program import MIN_ARRIVED, require_arrival
-from palaver.bench.server_process import ServerProcess
+from palaver.cli.bench.server_process import ServerProcess
 
 FRAMES: Final = 30
 """Frames per second, as the callers send."""

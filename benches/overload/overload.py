@@ -47,8 +47,8 @@ from benches.common.page import (
 from benches.overload import overload_loss, overload_media, overload_rush
 from benches.overload.overload_lab import CLIENTS, Installation, Result, Setup
 from benches.program import Skipped
-from palaver.bench.load_test import raise_file_limit
-from palaver.bench.plot import Axis, PlotSeries, line_plot, zero_axis
+from palaver.cli.bench.load_test import raise_file_limit
+from palaver.cli.bench.plot import Axis, PlotSeries, line_plot, zero_axis
 
 CHART: Final = "overload.svg"
 

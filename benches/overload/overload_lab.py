@@ -63,7 +63,7 @@ class Installation(NamedTuple):
 
     @classmethod
     def of(cls, python: str) -> Installation:
-        script = "import palaver.version as module; print(module.VERSION, module.__file__)"
+        script = "import palaver; print(palaver.__version__, palaver.__file__)"
         version, file = subprocess.check_output([python, "-c", script], text=True).strip().split(maxsplit=1)
         return cls(python, version, Path(file).parent / "http" / "static")
 

@@ -14,9 +14,9 @@ from msgspec.structs import replace
 
 from benches.common.loaded_node import LoadedNode
 from benches.program import WorkMissing
-from palaver.bench.load_test import SPARE_FILES, LoadGeneratorReport, raise_file_limit
-from palaver.bench.plan import PhaseDurations, Plan
-from palaver.bench.scenario import CallsStage, Scenario
+from palaver.cli.bench.load_test import SPARE_FILES, LoadGeneratorReport, raise_file_limit
+from palaver.cli.bench.plan import PhaseDurations, Plan
+from palaver.cli.bench.scenario import CallsStage, Scenario
 from palaver.native import LoadRun
 
 PEOPLE_PER_GENERATOR: Final = 18_000

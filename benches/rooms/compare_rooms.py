@@ -48,10 +48,10 @@ from benches.rooms.room_seats import RoomClient, connect_all
 from harness.clients.operator import metrics
 from harness.networks.ports import free_port
 from harness.suite.waiting import poll_until
-from palaver.bench.load_test import LoadTestRun, raise_file_limit
-from palaver.bench.results import latency_of
-from palaver.bench.scenario import CallsStage, JoinsStage, RelayStage, Scenario
-from palaver.bench.server_process import ServerProcess
+from palaver.cli.bench.load_test import LoadTestRun, raise_file_limit
+from palaver.cli.bench.results import latency_of
+from palaver.cli.bench.scenario import CallsStage, JoinsStage, RelayStage, Scenario
+from palaver.cli.bench.server_process import ServerProcess
 
 T = TypeVar("T")
 HOSTS: Final = ("127.0.0.1", "127.0.0.2", "127.0.0.3")

@@ -47,11 +47,11 @@ from benches.media.media_doors import NATIVE
 from benches.overload.overload_lab import wait_until_linked
 from benches.program import WorkMissing
 from benches.rooms.call_load import POLL_SECONDS, CallLoad
-from palaver.bench.call_script import HEARTBEAT_SECONDS, RECONNECT_SECONDS
-from palaver.bench.load_test import Buckets, LoadGeneratorReport
-from palaver.bench.results import LatencyDistribution, latency_of
-from palaver.bench.scenario import CallsStage
-from palaver.bench.server_process import ServerProcess
+from palaver.cli.bench.call_script import HEARTBEAT_SECONDS, RECONNECT_SECONDS
+from palaver.cli.bench.load_test import Buckets, LoadGeneratorReport
+from palaver.cli.bench.results import LatencyDistribution, latency_of
+from palaver.cli.bench.scenario import CallsStage
+from palaver.cli.bench.server_process import ServerProcess
 
 PEOPLE: Final = 6_000
 """Number of people in a comparison. Two workers of 0.6 need half a core for them."""

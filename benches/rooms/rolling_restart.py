@@ -19,11 +19,11 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
 
-import palaver.bench
+import palaver.cli.bench
 from benches.common.page import Row, has_missed_bar, row_with_verdict, terminal_table
 from harness.deployment.rolling_restart import IN_CALLS, SMALL_LOAD, Outcome, restart_under_load
 
-MIXED: Final = Path(palaver.bench.__file__).with_name("presets") / "mixed.toml"
+MIXED: Final = Path(palaver.cli.bench.__file__).with_name("presets") / "mixed.toml"
 
 
 def rows_of(outcome: Outcome) -> list[Row]:

@@ -19,10 +19,10 @@ from benches.common.loaded_node import LoadedNode
 from benches.common.server import PEERS
 from benches.rooms.room_seats import RoomClient
 from harness.suite.waiting import wait_until
-from palaver.bench.plan import Client, PhaseDurations, Plan
-from palaver.bench.plan_builder import build_plan
-from palaver.bench.scenario import Scenario
-from palaver.bench.target import parse_target
+from palaver.cli.bench.plan import Client, PhaseDurations, Plan
+from palaver.cli.bench.plan_builder import build_plan
+from palaver.cli.bench.scenario import Scenario
+from palaver.cli.bench.target import parse_target
 from palaver.core import rendezvous
 from palaver.protocol.close_codes import CloseCode
 

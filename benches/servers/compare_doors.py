@@ -32,7 +32,7 @@ from benches.servers.door_servers import PEERJS_SERVER, Y_WEBRTC_SERVER, Rival, 
 from benches.servers.rival_servers import Side, build_clients, isolated_network
 from benches.servers.server_figures import PALAVER, Figure
 from benches.servers.server_turns import Starter, Turns
-from palaver.bench.load_test import raise_file_limit
+from palaver.cli.bench.load_test import raise_file_limit
 
 WORKERS: Final = "Palaver's two workers"
 SERVERS: Final = ("node", "workers", "rival")

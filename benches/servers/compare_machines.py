@@ -58,7 +58,7 @@ from benches.servers.rival_servers import (
     module_version,
 )
 from benches.servers.server_turns import CALLERS_PER_SECOND, CENTRIFUGO, SET_UP_PAUSE_MS
-from palaver.bench.sample_sdp import browser_description
+from palaver.cli.bench.sample_sdp import browser_description
 
 ROOM_PARTS: Final = {
     "node": (NODE, CENTRIFUGO_1),

@@ -43,7 +43,7 @@ from benches.servers.server_turns import (
     Contenders,
     warm_up_rooms,
 )
-from palaver.bench.load_test import raise_file_limit
+from palaver.cli.bench.load_test import raise_file_limit
 
 FLOOR: Final = "kernel floor"
 CROWD: Final = 8

@@ -47,7 +47,7 @@ from benches.servers.compare_machines import QUICK, ROOM_PARTS, Effort, MachineR
 from benches.servers.deployments import Machine, physical_cores
 from benches.servers.load_curve import BOUNDS_MS, draw_curves
 from benches.servers.machine_figures import COST_RIVALS, COSTS_HEAD, RATES_HEAD, SCALING_ONLY
-from palaver.bench.load_test import raise_file_limit
+from palaver.cli.bench.load_test import raise_file_limit
 
 REPORT: Final = ROOT / "target" / "bench"
 """Directory of the tables and the charts. Git ignores it."""

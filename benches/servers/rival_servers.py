@@ -29,7 +29,7 @@ from benches.common.server import SERVER_CORE, Server
 from benches.program import WorkMissing, install
 from harness.networks.host_network import HostNetwork, missing_requirement
 from harness.networks.ports import free_port
-from palaver.bench.server_process import ServerProcess
+from palaver.cli.bench.server_process import ServerProcess
 from palaver.media.addresses import media_addresses
 
 SOURCES: Final = ROOT / "benches" / "peers" / "servers"

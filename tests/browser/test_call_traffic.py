@@ -1,4 +1,4 @@
-"""The scenario `calls` of `palaver bench` has the traffic of real pages. After a failure, update `palaver.bench.call_script`."""
+"""The scenario `calls` of `palaver bench` has the traffic of real pages. After a failure, update `cli/bench/call_script.py`."""
 
 from __future__ import annotations
 
@@ -23,10 +23,10 @@ from harness.livekit.client import javascript_client
 from harness.livekit.scenarios import join
 from harness.processes.node import RunningNode
 from harness.suite.waiting import wait_until
-from palaver.bench.call_script import QUALITY_SECONDS, TURN_SECONDS
-from palaver.bench.plan_builder import build_plan
-from palaver.bench.scenario import CallsStage, Scenario
-from palaver.bench.target import parse_target
+from palaver.cli.bench.call_script import QUALITY_SECONDS, TURN_SECONDS
+from palaver.cli.bench.plan_builder import build_plan
+from palaver.cli.bench.scenario import CallsStage, Scenario
+from palaver.cli.bench.target import parse_target
 from palaver.native import LoadRun
 
 Mode = Literal["p2p", "node"]

@@ -17,7 +17,8 @@ from harness.networks.ports import free_port
 from harness.processes.node import running_node
 from harness.services.proxies import ProxyAddresses, apache_site, nginx_site, proxy
 from harness.suite.suites import for_soak
-from palaver.doctor import CheckTarget, RunningNode, gateway_url, meeting_page
+from palaver.cli.doctor import gateway_url, meeting_page
+from palaver.cli.doctor.check_target import CheckTarget, RunningNode
 from palaver.node.report import node_report
 
 HOST = "proxy_set_header Host $host;"

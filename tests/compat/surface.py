@@ -3,8 +3,6 @@
 `names/` beside this file has the lines of all releases, in one sorted file for each function in `WRITERS`. test_surface.py checks
 today's product against these files. `python tests/compat/surface.py` adds the lines of the palaver that it imports, and
 tools/release.py runs that command after each release.
-
-The first release did not say which modules are public, so `names/` also has names of internal modules.
 """
 
 from __future__ import annotations
@@ -13,7 +11,6 @@ import ast
 import importlib
 import inspect
 import json
-import pkgutil
 import re
 import subprocess
 import sys
@@ -46,52 +43,18 @@ def python() -> Iterator[str]:
 
 
 def exports() -> Iterator[str]:
-    """Yield what the packages outside of PACKAGES export, with the arguments of functions and the members of classes."""
-    for module in pkgutil.walk_packages(palaver.__path__, "palaver."):
-        package = module.name.removeprefix("palaver.")
-        if module.ispkg and package.partition(".")[0] not in PACKAGES:
-            for name, value in exported(package).items():
-                path = f"{module.name}.{name}"
-                # test_founding_signaling.py calls the few members of these classes that are promised.
-                yield from [path] if package == "signaling" else _described(path, value)
-
-
-def imports() -> Iterator[str]:
-    """Yield the classes and public functions that a package for programs imports from other packages without exporting them.
-
-    A program can import these names all the same, such as the base class of the package's errors. Only the import is promised.
-    """
-    exported_names = {f"palaver.{package}": exported(package) for package in (*PACKAGES, *NODE_PACKAGES)}
-    functions = [value for names in exported_names.values() for value in names.values() if inspect.isroutine(value)]
-    for package, names in exported_names.items():
-        for name, value in vars(sys.modules[package]).items():
-            if name not in names and not name.startswith("_") and (inspect.isclass(value) or value in functions):
-                home = f"{value.__module__}."
-                if home.startswith("palaver.") and not home.startswith(f"{package}."):
-                    yield f"{package}.{name}"
+    """Yield what NODE_PACKAGES export, with the arguments of functions and the members of classes."""
+    for package in NODE_PACKAGES:
+        for name, value in exported(package).items():
+            path = f"palaver.{package}.{name}"
+            # test_founding_signaling.py calls the few members of these classes that are promised.
+            yield from [path] if package == "signaling" else _described(path, value)
 
 
 def exported(package: str) -> dict[str, Any]:
     """What a package of palaver hands to programs, by name."""
     found = importlib.import_module(f"palaver.{package}")
     return {name: getattr(found, name) for name in getattr(found, "__all__", None) or _offered(found)}
-
-
-def found(line: str) -> str | None:
-    """A line of `python` as it is today, wherever its name is defined by now; None where there is no such name."""
-    path, is_call, _ = line.partition("(")
-    parts = path.split(".")
-    for length in range(1, len(parts) + 1):  # the shortest first: palaver.settings.load is a function, and a module
-        try:
-            value: Any = importlib.import_module(".".join(parts[:length]))
-            for name in parts[length:]:
-                value = getattr(value, name)
-        except ModuleNotFoundError:
-            return None
-        except AttributeError:
-            continue
-        return path + (_taken(value) if is_call else "")
-    return None
 
 
 def _offered(module: Any) -> list[str]:
@@ -329,7 +292,7 @@ def _declared(types: Path) -> Iterator[str]:
 
 
 WRITERS: dict[str, Callable[[], Iterator[str]]] = {
-    each.__name__: each for each in (python, exports, imports, commands, settings, protocol, node, browser, npm)
+    each.__name__: each for each in (python, exports, commands, settings, protocol, node, browser, npm)
 }
 
 

@@ -33,24 +33,24 @@ from harness.processes.process import serving_process
 from harness.processes.settings import node_settings
 from harness.suite.suites import for_soak
 from harness.suite.waiting import TIMEOUT_SECONDS, poll_until, wait_until
-from palaver.certificates.manager import CertificateManager
-from palaver.certificates.schedule import OrderHistory
-from palaver.certificates.store import CertificateStore, PendingOrder, create_key, encode_key
 from palaver.cli.app import build_app
+from palaver.cli.doctor import state_directory
+from palaver.cli.doctor.check_target import CheckTarget
 from palaver.cli.local_node import running_nodes, store_connection_info
 from palaver.client import connect
-from palaver.doctor import state_directory
-from palaver.doctor.check_target import CheckTarget
+from palaver.cluster.links.nats.member import AuthorityNoticeReceiver
+from palaver.cluster.membership.authority import Authority
+from palaver.cluster.membership.credential_keeper import NodeCredentialManager
 from palaver.errors import PalaverError, StartError
-from palaver.gossip.authority import Authority
-from palaver.gossip.credential_keeper import NodeCredentialManager
-from palaver.ledger import SqliteLedger
-from palaver.links.nats.member import AuthorityNoticeReceiver
+from palaver.gateway.certificates.manager import CertificateManager
+from palaver.gateway.certificates.schedule import OrderHistory
+from palaver.gateway.certificates.store import CertificateStore, PendingOrder, create_key, encode_key
 from palaver.node import SignalingNode
 from palaver.recording import part_folder
 from palaver.recording.recording_folder import RecordingFolder, read_index, read_scenes
 from palaver.recording.retention import sweep
 from palaver.recording.upload import read_progress
+from palaver.records.ledger import SqliteLedger
 from palaver.settings import ClusterSettings, RecordingSettings
 from palaver.settings.domain import SECRET_PATHS, read_or_create_secret
 from palaver.settings.keys import dev_keys

@@ -11,7 +11,6 @@ from collections.abc import Iterable
 
 import pytest
 
-import palaver.errors
 from compat import surface
 
 
@@ -56,55 +55,12 @@ def broken(today: Iterable[str], released: Iterable[str]) -> list[str]:
     return problems
 
 
-GONE = {
-    "palaver.cli.app.present",  # all commands of its table are there
-    "palaver.cli.member_table.plain",  # a View shows members, as it shows rooms
-    "palaver.cli.member_table.table",
-    "palaver.cli.members.watched",
-    "palaver.client.calls.Call",  # a request belongs to a queue, which sends and repeats it
-    "palaver.client.calls.Calls",
-    "palaver.client.session.SILENT_BEATS",  # a client counts no beats: it asks a silent node, and waits for its answer
-    "palaver.bench.minting",  # auth/tokens.py is quick enough
-    "palaver.bench.scenario.Option",  # `adjusted` takes what stages have
-    "palaver.gateway.antechamber",  # a FrameParser of the core reads what clients send, before the token, too
-    "palaver.gateway.assembly",
-    "palaver.gateway.frame_scanner",
-    "palaver.gateway.parser",
-    "palaver.http.Hooks",  # each part of the admin API has what it needs
-    "palaver.http.admin.Hooks",
-    "palaver.http.admin_views.page_of_rooms",  # rooms_api.py makes the pages, across nodes
-    "palaver.node_admin.whereabouts_of",  # its answer is a part of AdminNodes
-    "palaver.node_directory.WorkerDirectory",  # workers are a cluster, and send nobody to another one for a room
-    "palaver.rooms.described",  # a room has parts, and no ancestors: their verbs are at them
-    "palaver.protocol.codec.Decoder",  # a codec has a module of msgspec instead
-    "palaver.routing.memory_links",  # doubles for tests, which have them now
-    "palaver.signaling.ports.Elsewhere",  # as WorkerDirectory
-    "palaver.signaling.repeats.mark_of",  # rooms/answers.py tells requests apart
-    "palaver.signaling.whereabouts",  # every room directory has all of its verbs
-}
-"""Names that no page has, and whose thing does not exist any more; with all that is in them."""
-
-
-def is_gone(line: str) -> bool:
-    parts = line.partition("(")[0].split(".")
-    return any(".".join(parts[:length]) in GONE for length in range(1, len(parts) + 1))
-
-
 @pytest.mark.parametrize("kind", surface.WRITERS)
 def test_names_of_all_releases_are_still_offered(kind: str) -> None:
-    released = [line for line in surface.released(kind) if not is_gone(line)]
+    released = surface.released(kind)
     assert len(released) > 40
-    if kind in ("python", "exports", "imports"):  # no package lists its former names, so each is looked up
-        today = [surface.found(line) or "" for line in released]
-    else:
-        today = list(surface.WRITERS[kind]())
-    problems = broken(today, released)
+    problems = broken(surface.WRITERS[kind](), released)
     assert not problems, "\n".join(problems)
-
-
-def test_a_class_that_a_public_package_only_imports_is_recorded(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("palaver.server.StartError", palaver.errors.StartError, raising=False)
-    assert "palaver.server.StartError" in surface.imports()
 
 
 def test_a_new_release_keeps_all_promises_and_only_its_own_demands() -> None:

@@ -17,10 +17,10 @@ from harness.clients.raw_client import joined_client
 from harness.processes.node import running_node
 from harness.simulation.nodes import Cluster
 from harness.simulation.voting import NOTICE_SECONDS, Claimant, is_agreed, leader, majority_at
+from palaver.cluster.rooms import wire
+from palaver.cluster.rooms.voters import LOG_VERSION
 from palaver.errors import StartError
 from palaver.features.leases.feature import Leases
-from palaver.sharing import wire
-from palaver.sharing.voters import LOG_VERSION
 
 HERE = Path(__file__).parent
 
@@ -63,7 +63,7 @@ def test_leases_in_the_log_of_the_release_stay_reserved(released):
 
 def test_messages_of_a_newer_log_are_logged_once_and_do_not_count_as_votes(monkeypatch, caplog):
     cluster = Cluster(*"abc")
-    monkeypatch.setattr("palaver.sharing.voting.raft_log.LOG_VERSION", LOG_VERSION + 1)
+    monkeypatch.setattr("palaver.cluster.rooms.voting.raft_log.LOG_VERSION", LOG_VERSION + 1)
     claimant = Claimant(cluster, "a")
     cluster.advance(NOTICE_SECONDS)
     assert not claimant.holds

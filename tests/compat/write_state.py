@@ -23,13 +23,14 @@ from harness.processes.cluster import ClusterNode, kill_together, process_cluste
 from harness.processes.command import palaver
 from harness.processes.process import serving_process
 from harness.suite.waiting import poll_until
-from palaver.certificates.schedule import OrderHistory
-from palaver.certificates.store import CertificateStore, PendingOrder, create_key, encode_key
+from palaver.base.storage.private_file import write_private
 from palaver.client import connect
+from palaver.cluster.links.nats.member import AuthorityNoticeReceiver
+from palaver.cluster.membership.authority import Authority
+from palaver.cluster.membership.credential_keeper import NodeCredentialManager
 from palaver.core import MembershipTable, StateStore
-from palaver.gossip.authority import Authority
-from palaver.gossip.credential_keeper import NodeCredentialManager
-from palaver.links.nats.member import AuthorityNoticeReceiver
+from palaver.gateway.certificates.schedule import OrderHistory
+from palaver.gateway.certificates.store import CertificateStore, PendingOrder, create_key, encode_key
 from palaver.protocol.mixes import Mix, Mp4Options
 from palaver.protocol.object_store import S3Store
 from palaver.recording import part_folder
@@ -38,7 +39,6 @@ from palaver.recording.upload import Uploader, UploadJob
 from palaver.settings import AcmeSettings, ClusterSettings
 from palaver.settings.domain import SECRET_PATHS, read_or_create_secret
 from palaver.settings.tls import self_signed_certificate
-from palaver.storage.private_file import write_private
 
 ALWAYS = "36500d"
 """A ticket ends when the machine of this test will have gone; a shorter one would end the test."""

@@ -11,9 +11,9 @@ from unittest.mock import patch
 
 from harness.simulation.nodes import Cluster
 from harness.simulation.voting import NOTICE_SECONDS, Claimant
+from palaver.cluster.rooms import wire
+from palaver.cluster.rooms.router import RoomRouter
 from palaver.native import RaftReplica
-from palaver.sharing import wire
-from palaver.sharing.router import RoomRouter
 
 WRITES_BEFORE_SNAPSHOT = 510
 

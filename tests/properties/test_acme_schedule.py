@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from harness.suite.suites import seeds
-from palaver.certificates.schedule import DAY, HOUR, ORDER_SECONDS, OrderHistory, Period, renewal_time
+from palaver.gateway.certificates.schedule import DAY, HOUR, ORDER_SECONDS, OrderHistory, Period, renewal_time
 
 START = 1_800_000_000.0
 LIFETIME = 90 * DAY

@@ -11,8 +11,8 @@ from msgspec.structs import replace
 
 from harness.processes.settings import node_settings
 from harness.simulation.ledger import DirectBanStore
-from palaver.ledger import MemoryBanStorage
 from palaver.records.bans import BanRecord, BanStore
+from palaver.records.ledger import MemoryBanStorage
 from palaver.settings import LiveSettings
 
 NOW = 1_700_000_000.0

@@ -22,10 +22,10 @@ import pytest
 from harness.processes.settings import node_settings
 from harness.simulation.nodes import Cluster, ClusterClient, Node, WaitingClient
 from harness.suite.suites import seeds
-from palaver.links.port import NodeIncarnation
+from palaver.cluster.links.port import NodeIncarnation
+from palaver.cluster.rooms import census
+from palaver.cluster.rooms.replica.replica_store import Replica
 from palaver.rooms.room import Room
-from palaver.sharing import census
-from palaver.sharing.replica.replica_store import Replica
 
 ROOMS = [f"room {number}" for number in range(12)]
 PHASES = 2
@@ -346,6 +346,6 @@ def test_claims_that_ask_one_member_keep_one_owner_and_rising_epochs(seed: int) 
 def test_postponed_rounds_and_batched_claims_of_large_clusters_keep_one_owner(seed: int) -> None:
     with (
         patch.multiple(census, FEW_MEMBERS=0, POSTPONE_SECONDS_PER_LINK=0.05),
-        patch("palaver.sharing.ownership.FEW_MEMBERS", 0),
+        patch("palaver.cluster.rooms.ownership.FEW_MEMBERS", 0),
     ):
         assert history(seed)["joins"]

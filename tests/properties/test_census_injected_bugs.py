@@ -16,14 +16,14 @@ from unittest.mock import patch
 import pytest
 
 from harness.suite.suites import first_in_ci
-from palaver.sharing.census import RoomCensus
-from palaver.sharing.ownership import Ownership
+from palaver.cluster.rooms.census import RoomCensus
+from palaver.cluster.rooms.ownership import Ownership
 from properties.test_census_histories import BrokenInvariant, history
 
 
 def history_of_large_rooms(seed: int) -> None:
     """Run a history in which a handover leaves no replica behind, as for large rooms. That replica would hide several bugs."""
-    with patch("palaver.sharing.local_rooms.is_large", return_value=True):
+    with patch("palaver.cluster.rooms.local_rooms.is_large", return_value=True):
         history(seed, has_routing=False)
 
 

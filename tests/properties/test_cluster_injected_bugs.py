@@ -10,25 +10,25 @@ import pytest
 from harness.processes.settings import node_settings
 from harness.simulation.nodes import Cluster
 from harness.suite.suites import first_in_ci
-from palaver.links.indirect import IndirectLinks
+from palaver.cluster.links.indirect import IndirectLinks
+from palaver.cluster.rooms import local_rooms, wire
+from palaver.cluster.rooms.clients.proxies import ClientProxies
+from palaver.cluster.rooms.clients.remote_clients import RemoteClients
+from palaver.cluster.rooms.ownership import Ownership
+from palaver.cluster.rooms.replica.replica_sender import ReplicaSender
+from palaver.cluster.rooms.replica.replica_store import ReplicaStore
+from palaver.cluster.rooms.roster import NodeRoster
+from palaver.cluster.rooms.router import RoomRouter
+from palaver.cluster.rooms.takeover import PartitionMerger
 from palaver.rooms.event_ids import EventIdAllocator
 from palaver.rooms.room import DepartedPeers, Room
 from palaver.rooms.session_manager import SessionManager
-from palaver.sharing import local_rooms, wire
-from palaver.sharing.clients.proxies import ClientProxies
-from palaver.sharing.clients.remote_clients import RemoteClients
-from palaver.sharing.ownership import Ownership
-from palaver.sharing.replica.replica_sender import ReplicaSender
-from palaver.sharing.replica.replica_store import ReplicaStore
-from palaver.sharing.roster import NodeRoster
-from palaver.sharing.router import RoomRouter
-from palaver.sharing.takeover import PartitionMerger
 from properties import test_no_message_loss as talks
 from properties.test_cluster_machine import Moving, history
-from unit.sharing import test_partition_merge as reunions
-from unit.sharing import test_replicas as copies
-from unit.sharing import test_room_event_continuity as life
-from unit.sharing import test_rooms_across_nodes as across
+from unit.cluster.rooms import test_partition_merge as reunions
+from unit.cluster.rooms import test_replicas as copies
+from unit.cluster.rooms import test_room_event_continuity as life
+from unit.cluster.rooms import test_rooms_across_nodes as across
 
 pytestmark = pytest.mark.untimed
 

@@ -17,14 +17,14 @@ import pytest
 from harness.simulation.nodes import Cluster, ConnectionBroken, WaitingClient
 from harness.simulation.plane import Client, Refusal, Stage
 from harness.suite.suites import seeds
+from palaver.cluster.rooms.replica.newcomers import LOCKED
 from palaver.rooms.rights import RANK, is_moderator
 from palaver.rooms.rule_values import LOCK
 from palaver.rooms.turns import SHARE_SECONDS
 from palaver.settings import Settings
-from palaver.sharing.replica.newcomers import LOCKED
 from palaver.signaling.plane import NodePressure, SignalingPlane
 from properties.test_plane_machine import CAP, IDENTITIES, ROLES, Plane, View
-from unit.sharing.test_replica_slices import slice_every_room
+from unit.cluster.rooms.test_replica_slices import slice_every_room
 
 NAMES = ("a", "b", "c")
 LOCATIONS = (("eu", "1"), ("eu", "2"), ("us", "1"), ("us", ""), ("local", ""))

@@ -10,8 +10,8 @@ from harness.histories.simulated_histories import SimulatedTestbed, scenario_of,
 from harness.simulation.heartbeat_network import create_heartbeat_network, dormancy_in_small_clusters
 from harness.simulation.nodes import Cluster
 from harness.suite.suites import for_soak, seeds
-from palaver.links.indirect import SEARCH_SECONDS
-from palaver.links.port import HEARTBEAT_SECONDS, SILENCE_SECONDS
+from palaver.cluster.links.indirect import SEARCH_SECONDS
+from palaver.cluster.links.port import HEARTBEAT_SECONDS, SILENCE_SECONDS
 
 pytestmark = [pytest.mark.slow, pytest.mark.untimed]
 

@@ -15,11 +15,11 @@ from hypothesis import strategies as st
 from harness.processes.settings import node_settings
 from harness.simulation.plane import Client, Stage, make_plane
 from harness.simulation.relay_scenario import NullTracer, RelayScenario, count_native_messages
+from palaver.cluster.rooms.replica.snapshot import event_records
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.conversation import MAX_DATA, SendMessageResult
 from palaver.protocol.types import ChatMode, Role
 from palaver.rooms.turns import SHARE_SECONDS, TurnScheduler
-from palaver.sharing.replica.snapshot import event_records
 from palaver.signaling.admission import require_publishing
 from palaver.signaling.handlers import conversation
 

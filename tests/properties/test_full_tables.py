@@ -11,7 +11,7 @@ import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
 ABOUT_RECORDS = (
-    "tests/unit/sharing/test_session_ends.py",
+    "tests/unit/cluster/rooms/test_session_ends.py",
     "tests/unit/records/test_invitations.py",
     "tests/unit/records/test_room_locks.py",
 )

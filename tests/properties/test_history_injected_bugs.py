@@ -15,9 +15,9 @@ from harness.histories.history_judge import judge
 from harness.histories.history_testbed import Scenario
 from harness.histories.simulated_histories import simulate
 from harness.suite.suites import first_in_ci
+from palaver.cluster.rooms.voting.majority import Majority
+from palaver.cluster.rooms.wire import LeaseVerdict
 from palaver.protocol.errors import ProtocolError
-from palaver.sharing.voting.majority import Majority
-from palaver.sharing.wire import LeaseVerdict
 
 pytestmark = [pytest.mark.slow, pytest.mark.untimed]
 
@@ -69,13 +69,13 @@ BUGS = {
         fault="cut_power",
     ),
     "decisions do not wait for the successor": Bug(
-        target="palaver.sharing.replica.replica_sender.ReplicaSender.confirm",
+        target="palaver.cluster.rooms.replica.replica_sender.ReplicaSender.confirm",
         replacement=confirm_at_once,
         violation="lost decision",
         fault="cut_power_unsent",
     ),
     "with refuse, decisions do not wait for the majority": Bug(
-        target="palaver.sharing.voting.majority.Majority.confirm",
+        target="palaver.cluster.rooms.voting.majority.Majority.confirm",
         replacement=confirm_at_once,
         violation="minority decision",
         fault="pair_off",
@@ -83,7 +83,7 @@ BUGS = {
         partition="refuse",
     ),
     "the leader ignores earlier grants": Bug(
-        target="palaver.sharing.voting.lease_leader.LeaseLeader._decide",
+        target="palaver.cluster.rooms.voting.lease_leader.LeaseLeader._decide",
         replacement=lambda *arguments: LeaseVerdict(True),
         violation="two holders",
         fault="blackout",
@@ -95,13 +95,13 @@ BUGS = {
         fault="split_brain",
     ),
     "messages are not merged": Bug(
-        target="palaver.sharing.replica.merge._RoomMerger.send_missing_messages",
+        target="palaver.cluster.rooms.replica.merge._RoomMerger.send_missing_messages",
         replacement=do_nothing,
         violation="lost message",
         fault="split_brain",
     ),
     "a merge expels nobody": Bug(
-        target="palaver.sharing.replica.continuation.expel_excluded",
+        target="palaver.cluster.rooms.replica.continuation.expel_excluded",
         replacement=lambda *arguments: iter(()),
         violation="intruder",
         fault="intrude",
@@ -122,7 +122,7 @@ BUGS = {
         fault="blackout",
     ),
     "owners decide about leases alone": Bug(
-        target="palaver.sharing.router.Majority",
+        target="palaver.cluster.rooms.router.Majority",
         replacement=LoneMajority,
         violation="two holders",
         fault="split_brain",

@@ -13,8 +13,8 @@ from hypothesis import strategies as st
 from harness.inputs.offers import data_channel, media, offer
 from harness.suite.waiting import is_readable
 from palaver.media._engine import Engine, EngineRestarted, RequestCompleted, RequestRefused
-from palaver.sdp import NegotiatedSections, Offer, SdpError
-from palaver.sdp.codecs import NATIVE_CODECS
+from palaver.protocol.sdp import NegotiatedSections, Offer, SdpError
+from palaver.protocol.sdp.codecs import NATIVE_CODECS
 
 WHOLE = offer(
     media("opus", "a=extmap:1 urn:ietf:params:rtp-hdrext:ssrc-audio-level", "a=sendonly"),

@@ -16,6 +16,7 @@ from harness.suite.waiting import wait_until
 from palaver.admin import AdminResponse
 from palaver.admin.operation import OperationCall
 from palaver.admin.recordings import RecordingsApi, StartRecordingBody
+from palaver.base.tasks import cancel_and_wait
 from palaver.features.recording.feature import Recordings
 from palaver.protocol.mixes import Mix, Mp4Options, RecordedObject, RecordingPart
 from palaver.recording.lifecycle import (
@@ -34,7 +35,6 @@ from palaver.recording.mixes import MixManager
 from palaver.recording.recording_result import final_status, reopened_status
 from palaver.records.write_queue import completed
 from palaver.settings import LiveSettings
-from palaver.tasks import cancel_and_wait
 
 SOURCES = {"alice.webm": 500, "bob.webm": 700}
 MIX = "room.mp4"

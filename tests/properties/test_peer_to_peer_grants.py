@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from harness.inputs.offers import data_channel, media, offer
 from harness.simulation.plane import Client, Refusal, Stage
 from harness.simulation.replication_check import ReplicationCheckStage
-from palaver.sdp.text import ParsedSdp
+from palaver.protocol.sdp.text import ParsedSdp
 
 Flow = tuple[str, str, str]
 """(from, to, kind): what one sends another."""

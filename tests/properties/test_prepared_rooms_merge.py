@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from harness.processes.settings import node_settings
-from palaver.ledger import MemoryBanStorage
+from palaver.records.ledger import MemoryBanStorage
 from palaver.records.replicated_store import ReplicatedEntryStore, VersionedEntry
 from palaver.settings import LiveSettings
 

@@ -13,7 +13,7 @@ import pytest
 from harness.simulation.nodes import MediaCluster, WaitingClient
 from harness.simulation.simulated_calls import SimulatedMeeting
 from harness.suite.suites import seeds
-from palaver.sharing.media.hosted_media import OWNERLESS_SECONDS
+from palaver.cluster.rooms.media.hosted_media import OWNERLESS_SECONDS
 
 pytestmark = pytest.mark.untimed
 

@@ -13,6 +13,7 @@ import pytest
 from harness.inputs.random_requests import ROLES, RandomRequests
 from harness.processes.settings import node_settings
 from harness.simulation.nodes import ClusterClient, MediaCluster, Node
+from palaver.cluster.rooms.replica.snapshot import Snapshot, take_snapshot
 from palaver.features.agents.feature import Agents
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.joins import JoinGrants
@@ -22,7 +23,6 @@ from palaver.protocol.methods.room_admin import KickUser, LockRoom, SetRole
 from palaver.rooms.room import Room
 from palaver.rooms.rule_values import new_lock
 from palaver.rooms.tracks import EARLY_CANDIDATE_SECONDS
-from palaver.sharing.replica.snapshot import Snapshot, take_snapshot
 from palaver.signaling.administration import OPERATOR, mute_as, unmute_as
 
 STEPS = 400

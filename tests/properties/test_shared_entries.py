@@ -13,7 +13,7 @@ from harness.processes.settings import node_settings
 from harness.simulation.clock import Clock
 from harness.simulation.ledger import HeldDisk
 from harness.suite.suites import seeds
-from palaver.ledger import SqliteBanStorage
+from palaver.records.ledger import SqliteBanStorage
 from palaver.records.replicated_store import SWEEP_SECONDS, ReplicatedEntryStore, VersionedEntry
 from palaver.records.write_queue import WriteQueue
 from palaver.settings import LiveSettings

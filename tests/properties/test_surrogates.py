@@ -8,9 +8,9 @@ import msgspec
 from hypothesis import example, given
 from hypothesis import strategies as st
 
+from palaver.base.text.surrogates import replace_surrogates
 from palaver.client.codec import Codec
 from palaver.native import replace_lone_surrogates
-from palaver.text.surrogates import replace_surrogates
 
 pieces = ["\ud83d", "\ude00", "😀", "\\", "ud83d", '"', "\n", "é", "\uffff"]
 texts = st.lists(st.sampled_from(pieces)).map("".join)

@@ -23,7 +23,7 @@ from harness.simulation.voting import (
     use_leases,
 )
 from harness.suite.suites import seeds
-from palaver.sharing.voters import voters_among
+from palaver.cluster.rooms.voters import voters_among
 
 
 def operate(

@@ -26,8 +26,8 @@ from harness.rtc.spanning_rooms import FPS, exchange_video, media_nodes, wait_fo
 from harness.rtc.video_measurements import NATIVE, without_ice_timeout
 from harness.suite.waiting import poll_until, wait_until
 from palaver.client import Client, ClientError, RequestRefused, connect
+from palaver.cluster.rooms.media.hosted_media import OWNERLESS_SECONDS
 from palaver.rtc.patterns import TestTone
-from palaver.sharing.media.hosted_media import OWNERLESS_SECONDS
 
 RELEASE = chosen_release()
 PEOPLE = 240

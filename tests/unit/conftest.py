@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from harness.simulation.plane import Client, Stage
-from palaver.ledger import MemoryBanStorage, SqliteBanStorage
+from palaver.records.ledger import MemoryBanStorage, SqliteBanStorage
 
 
 @pytest.fixture

@@ -37,8 +37,8 @@ from palaver.admin.schemas import (
     SessionPage,
 )
 from palaver.admin.views import room_sort_key
+from palaver.base.version import VERSION
 from palaver.protocol.errors import ProtocolError
-from palaver.version import VERSION
 
 NODE_PATHS: Final = (
     *("/v1/cluster", "/v1/node", "/v1/drain", "/v1/undrain", "/v1/events", "/v1/refusals", "/v1/relay-clients"),

@@ -11,10 +11,10 @@ from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.requests import AdminRequest, decode_response
 from palaver.admin.schemas import BanBody, BanPage, BanResult, LiftBanResult, NodeRef, PageQuery
 from palaver.admin.views import ban_view, first_page
+from palaver.base.tasks import cancel_and_wait
 from palaver.protocol.text import check_name
 from palaver.records.write_queue import Deferred, completed, then
 from palaver.signaling.administration import OPERATOR, ModerationService
-from palaver.tasks import cancel_and_wait
 
 COUNT_SECONDS: Final = 0.1
 """Maximum delay of a ban while the other nodes count the sessions that it will end there, in seconds."""

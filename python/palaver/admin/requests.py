@@ -17,12 +17,12 @@ from msgspec.structs import replace
 from palaver.admin.audit_log import log_operation
 from palaver.admin.openapi import STATUS
 from palaver.admin.operation import Operation, OperationCall
+from palaver.base.storage.disk_access import DiskTimeoutError
+from palaver.base.tasks import TaskSet
 from palaver.protocol.codec import JSON, MAX_NESTING, json_nests_deeper, normalize_text, split_path
 from palaver.protocol.errors import ExceededLimit, ProtocolError
 from palaver.protocol.text import ALL_PATHS
 from palaver.rooms.rights import Claims
-from palaver.storage.disk_access import DiskTimeoutError
-from palaver.tasks import TaskSet
 
 log = logging.getLogger(__name__)
 T = TypeVar("T")

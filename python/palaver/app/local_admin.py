@@ -14,11 +14,11 @@ from palaver.admin import AdminApi
 from palaver.admin.operation import Operation
 from palaver.admin.requests import AdminRequest, AdminResponse, decode_response, error_response
 from palaver.admin.web import MAX_BODY_BYTES
+from palaver.base.tasks import TaskSet, cancel_and_wait
 from palaver.features.app_methods.types import encode_result
 from palaver.node import SignalingNode
 from palaver.protocol.errors import ExceededLimit, ProtocolError
 from palaver.server import AsyncAdmin
-from palaver.tasks import TaskSet, cancel_and_wait
 from palaver.timeouts import timeout_after
 
 T = TypeVar("T")

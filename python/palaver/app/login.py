@@ -12,10 +12,10 @@ from urllib.parse import parse_qsl, urlsplit
 
 import msgspec
 
+from palaver.base.token_issuing import RoomScope
 from palaver.protocol.close_codes import CloseCode
 from palaver.server import TokenOptions
 from palaver.settings.addresses import AllowedOrigins, normalize_origin
-from palaver.token_issuing import RoomScope
 
 if TYPE_CHECKING:
     from datetime import timedelta

@@ -16,8 +16,8 @@ from palaver.app.login import FIRST_COOKIE_WINS
 from palaver.app.running_node import RunningNode
 from palaver.app.server_hooks import call_after_startup, limit_hypercorn_shutdown, stop_at_shutdown
 from palaver.app.state_directory import Program
+from palaver.base.tasks import cancel_and_wait
 from palaver.settings.embedded import EmbeddedSettings, GivenSettings
-from palaver.tasks import cancel_and_wait
 
 if TYPE_CHECKING:
     from palaver.gateway.asgi import Receive, Scope, Send

@@ -6,11 +6,11 @@ from typing import TYPE_CHECKING, NamedTuple, Unpack
 
 from palaver.app.room_handle import RoomHandle
 from palaver.auth.tokens import signing_key
+from palaver.base.token_issuing import RoomScope, id_to_text
 from palaver.errors import SettingsError
 from palaver.server import AsyncAdmin, TokenOptions
 from palaver.server.tokens import make_token
 from palaver.settings.addresses import local_address
-from palaver.token_issuing import RoomScope, id_to_text
 
 if TYPE_CHECKING:
     from datetime import timedelta

@@ -17,10 +17,10 @@ import traceback
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from palaver.base.storage.disk_access import DiskAccess
+from palaver.base.storage.file_owner import explain_file_error
 from palaver.errors import SettingsError, StartError
 from palaver.settings.keys import state_dir
-from palaver.storage.disk_access import DiskAccess
-from palaver.storage.file_owner import explain_file_error
 
 log = logging.getLogger(__name__)
 

@@ -22,18 +22,18 @@ from msgspec import Struct, msgpack
 from msgspec.structs import replace
 
 from palaver.app.web_master import WebMaster, start_ticks
+from palaver.base.forks import parent_only
+from palaver.base.net.listening import reserve_port
+from palaver.base.tasks import cancel_and_wait
 from palaver.cluster import ClusterMember
+from palaver.cluster.membership.invitation import invite_founding_node
+from palaver.cluster.membership.user_secret import user_directory, user_secret
 from palaver.errors import StartError
-from palaver.forks import parent_only
-from palaver.gossip.invitation import invite_founding_node
-from palaver.gossip.user_secret import user_directory, user_secret
-from palaver.net.listening import reserve_port
 from palaver.node import SignalingNode
 from palaver.node.state_lock import StateLock, can_lock
 from palaver.rooms.session_manager import MAX_GRACE_EXTENSION_SECONDS
 from palaver.settings import Settings, Worker
 from palaver.settings.workers import gossip_port
-from palaver.tasks import cancel_and_wait
 
 log = logging.getLogger(__name__)
 

@@ -18,10 +18,10 @@ from jwt.algorithms import ECAlgorithm, OKPAlgorithm, RSAAlgorithm
 from msgspec import Struct
 from msgspec.structs import replace
 
+from palaver.base.text.shared_secrets import secret_variants
 from palaver.errors import SettingsError
 from palaver.settings import AuthSettings
 from palaver.settings.keys import MIN_SECRET_BYTES, check_kind, key_digest, pem_of, public_key
-from palaver.text.shared_secrets import secret_variants
 
 MAX_PUBLISHED: Final = 128
 """Maximum number of keys in a key set. An issuer that rotates weekly and keeps each key for a month publishes five."""

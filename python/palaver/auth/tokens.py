@@ -23,6 +23,7 @@ from msgspec import Meta, Raw, Struct
 from msgspec.structs import replace
 
 from palaver.auth.keys import Keys, VerificationKey, load_keys
+from palaver.base.token_issuing import issue_token
 from palaver.native import hs256, replace_lone_surrogates, token_parts
 from palaver.protocol import events
 from palaver.protocol.close_codes import CloseCode
@@ -63,7 +64,6 @@ from palaver.rooms.session_manager import SessionManager
 from palaver.rooms.turns import in_steps
 from palaver.settings import AuthSettings, LiveSettings
 from palaver.settings.keys import is_pem, normalize_secret, strip_secret
-from palaver.token_issuing import issue_token
 
 _JWS: Final = jwt.PyJWS()
 REFUSED_HEADERS: Final = ("crit", "jku", "jwk", "x5u", "x5c")

@@ -8,6 +8,7 @@ from typing import Annotated, Any, Literal, NamedTuple
 
 import typer
 
+from palaver.base.text.printable import printable
 from palaver.cli.options import Json, StateDir, Verbose, option_seconds, protocol_name, strip_option
 from palaver.cli.output import print_json, print_text
 from palaver.cli.participant import (
@@ -18,7 +19,6 @@ from palaver.cli.participant import (
     handle_signals,
     run_participant,
 )
-from palaver.text.printable import printable
 
 ModeName = Literal["media", "p2p"]
 

@@ -81,7 +81,7 @@ def _invitation_errors(settings: Settings, state_dir: Path | None, environ: Mapp
     if not settings.cluster.enabled or not (settings.cluster.invitation or settings.gateway.workers > 1):
         return
     from palaver import settings as sources
-    from palaver.gossip.identity import check_invitation
+    from palaver.cluster.membership.identity import check_invitation
 
     try:
         check_invitation(settings, sources.state_dir(state_dir, environ=environ, settings=settings))

@@ -174,7 +174,7 @@ def show_id(
     Example: palaver cluster invite --key $(palaver cluster id)
     """
     from palaver.cluster import IdentityStore
-    from palaver.gossip.invitation import derive_worker_keys
+    from palaver.cluster.membership.invitation import derive_worker_keys
 
     directory = find_state_dir(state_dir) / "cluster"
     node_keys = IdentityStore(directory).keys()

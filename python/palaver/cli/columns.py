@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from palaver.text.printable import printable
+from palaver.base.text.printable import printable
 
 if TYPE_CHECKING:
     from rich.table import Table

@@ -10,8 +10,14 @@ from typing import Any, Final
 
 from typer import _adapters
 
+from palaver.base.storage.disk_access import (
+    GIVE_UP_SECONDS,
+    HANG_SECONDS,
+    DiskAccess,
+    DiskTimeoutError,
+    running_accesses,
+)
 from palaver.cli.output import EXIT_FAILED, print_error
-from palaver.storage.disk_access import GIVE_UP_SECONDS, HANG_SECONDS, DiskAccess, DiskTimeoutError, running_accesses
 
 log = logging.getLogger(__name__)
 

@@ -9,13 +9,13 @@ from urllib.parse import quote, urlsplit
 
 import typer
 
+from palaver.base.net.outgoing import is_loopback
 from palaver.cli.columns import TableLayout
 from palaver.cli.local_node import AdminToken, LocalNodeClient, Url, find_node
 from palaver.cli.options import Json, StateDir, Verbose, option_seconds, protocol_name
 from palaver.cli.output import print_error, print_json, print_text
 from palaver.cli.token import RoleName
 from palaver.cli.view import TableView, show
-from palaver.net.outgoing import is_loopback
 
 NEVER: Final = "never"
 _LINK_OR_CODE: Final = re.compile(r"(?:.*#)?(\w{7})\w{11}(?:&.*)?")

@@ -22,11 +22,11 @@ from urllib.parse import quote, urlencode
 
 import typer
 
+from palaver.base.storage.disk_access import DiskAccess, accesses_disk
 from palaver.cli.options import find_state_dir, strip_option
 from palaver.cli.output import print_error
 from palaver.errors import PalaverError, SettingsError
 from palaver.server import Admin, AdminError, AdminUnreachable, reach, side_port
-from palaver.storage.disk_access import DiskAccess, accesses_disk
 
 if TYPE_CHECKING:
     from palaver.settings import Settings
@@ -91,9 +91,9 @@ def store_connection_info(
     function that must be called with the new certificate and token after each reload. That function writes on a thread.
     Entering and leaving the context block.
     """
-    from palaver.storage.disk_threads import DiskThreads
-    from palaver.storage.documents import check_document, with_version
-    from palaver.storage.private_file import write_private
+    from palaver.base.storage.disk_threads import DiskThreads
+    from palaver.base.storage.documents import check_document, with_version
+    from palaver.base.storage.private_file import write_private
 
     path = Path(directory) / CONNECTION_FILE
 
@@ -159,7 +159,7 @@ def find_node_directory(option: Path | None) -> Path:
 
 def missing_node_error(directory: Path, advice: str) -> NodeError:
     """Return the error for a state directory in which no node has published its URL. Includes `advice` if no node runs there."""
-    from palaver.doctor.system_processes import locker_of
+    from palaver.cli.system_processes import locker_of
     from palaver.node.state_lock import LOCK_FILE
 
     if (lock_holder := locker_of(directory / LOCK_FILE)) is not None:
@@ -352,7 +352,7 @@ def _no_answer_reason(error: Exception) -> str:
 
 @accesses_disk
 def _read_connection_info(path: Path) -> dict[str, Any]:
-    from palaver.storage.documents import check_document
+    from palaver.base.storage.documents import check_document
 
     try:
         content = path.read_bytes()

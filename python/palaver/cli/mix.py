@@ -7,9 +7,9 @@ from typing import Annotated, Literal
 
 import typer
 
+from palaver.base.text.printable import printable
 from palaver.cli.options import Json, Verbose
 from palaver.cli.output import is_drawable, print_json
-from palaver.text.printable import printable
 
 Layout = Literal["grid", "speaker", "audio"]
 """Copy of the type in protocol/mixes.py, whose import would slow down the start of every command."""

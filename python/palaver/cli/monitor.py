@@ -7,10 +7,10 @@ from typing import Annotated, Any
 
 import typer
 
+from palaver.base.text.printable import printable
 from palaver.cli.local_node import AdminToken, Url, find_node
 from palaver.cli.options import Json, StateDir, Verbose
 from palaver.cli.output import pause_output, print_result
-from palaver.text.printable import printable
 
 
 def monitor(

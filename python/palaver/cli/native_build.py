@@ -15,8 +15,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import palaver
+from palaver.base.net.platform import is_running
 from palaver.cli.output import print_error
-from palaver.net.platform import is_running
 
 if TYPE_CHECKING:
     from palaver.node.engine_switch import BuildStatus

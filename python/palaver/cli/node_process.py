@@ -16,11 +16,11 @@ from itertools import count
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from palaver.base.net.platform import raise_file_limit
+from palaver.base.version import debug_build_warning, installed_twice
 from palaver.cli.local_node import CONNECTION_FILE, store_connection_info
 from palaver.cli.stop_signals import IMMEDIATE, process_stop
 from palaver.errors import StartError
-from palaver.net.platform import raise_file_limit
-from palaver.version import debug_build_warning, installed_twice
 
 if TYPE_CHECKING:
     from palaver.node import SignalingNode
@@ -250,7 +250,7 @@ class HeapTrimmer:
     async def run(self) -> None:
         import asyncio
 
-        from palaver.ticks import next_tick
+        from palaver.base.ticks import next_tick
 
         for number in count(1):
             await next_tick(TRIM_CHECK_SECONDS)

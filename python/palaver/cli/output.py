@@ -9,7 +9,7 @@ import select
 import sys
 from typing import Any
 
-from palaver.text.printable import UNPRINTABLE, printable
+from palaver.base.text.printable import UNPRINTABLE, printable
 
 # Exit codes, in addition to 0 for success.
 EXIT_FAILED = 1

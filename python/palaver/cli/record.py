@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from palaver.base.text.printable import printable
 from palaver.cli.local_node import pinned_tls_context
 from palaver.cli.mix import Layout, mix
 from palaver.cli.options import Json, StateDir, Verbose, protocol_name, strip_option
@@ -27,7 +28,6 @@ from palaver.cli.participant import (
     run_participant,
 )
 from palaver.errors import SettingsError
-from palaver.text.printable import printable
 
 if TYPE_CHECKING:
     from palaver.client.session import Tls

@@ -6,8 +6,8 @@ from typing import Annotated
 
 import typer
 
+from palaver.base.version import VERSION
 from palaver.cli.output import print_json, print_text
-from palaver.version import VERSION
 
 
 def schema(

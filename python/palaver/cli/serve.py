@@ -82,7 +82,7 @@ def serve(
         with_socket_address,
     )
     from palaver.cli.workers import SupervisorPipe, end_with_supervisor, parse_worker, receive_invitation, supervise
-    from palaver.gossip.identity import node_name
+    from palaver.cluster.membership.identity import node_name
     from palaver.settings.domain import read_or_create_secret
     from palaver.settings.load import given_values, has_auto_workers, has_host_selector, secret_files
 

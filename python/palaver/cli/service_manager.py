@@ -18,8 +18,8 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
+from palaver.base.net.listening import listens_everywhere
 from palaver.errors import StartError
-from palaver.net.listening import listens_everywhere
 
 if TYPE_CHECKING:
     from palaver.node import SignalingNode

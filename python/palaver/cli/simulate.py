@@ -151,7 +151,7 @@ def results_table(results: dict[str, Any]) -> Table:
 
 def simulation_plot(results: dict[str, Any]) -> str:
     """Return an SVG document that plots how many members the nodes see over time and, if measured, how fast gossip spreads."""
-    from palaver.bench.plot import PlotSeries, line_plot, stack_plots, zero_axis
+    from palaver.cli.bench.plot import PlotSeries, line_plot, stack_plots, zero_axis
 
     samples = thin_out(results["samples"])
     spread = thin_out(results["spread"])

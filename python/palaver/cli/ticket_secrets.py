@@ -7,7 +7,7 @@ import mmap
 import os
 from typing import Final
 
-from palaver.net.platform import create_shared_memory
+from palaver.base.net.platform import create_shared_memory
 
 SECRET_BYTES: Final = 32
 ROTATION_SECONDS: Final = 6 * 3600.0

@@ -54,8 +54,8 @@ def token(
       palaver token --room demo --identity cam --grant canPublishSources=camera,screen
     """
     from palaver.auth.tokens import mint
+    from palaver.base.token_issuing import find_mistakes
     from palaver.server import read_token
-    from palaver.token_issuing import find_mistakes
 
     auth, key_id, secret = signing_settings(config, key, state_dir)
     now = time.time()

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import platform
 
+from palaver.base.version import VERSION, installed_twice
 from palaver.cli.options import Json
 from palaver.cli.output import print_error, print_result
-from palaver.version import VERSION, installed_twice
 
 
 def version(json: Json = False) -> None:

@@ -8,9 +8,9 @@ import time
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from palaver.base.text.printable import printable
 from palaver.cli.columns import MARGIN, Row, TableLayout
 from palaver.cli.output import is_drawable, pause_output, print_error, print_json, print_result, print_text
-from palaver.text.printable import printable
 
 if TYPE_CHECKING:
     from rich.console import Group

@@ -23,22 +23,22 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
+from palaver.base.net.listening import bind_shared_port, explain_bind_error, reserve_port
+from palaver.base.net.platform import IS_LINUX
+from palaver.base.storage.disk_access import DiskAccess
+from palaver.base.storage.disk_threads import on_disk
 from palaver.cli.service_manager import SystemdNotifier
 from palaver.cli.stop_signals import SUPERVISOR_SIGNALS, process_stop
 from palaver.cli.ticket_secrets import TicketSecrets
+from palaver.cluster.membership.credential_keeper import NodeCredentialManager
+from palaver.cluster.membership.identity import check_invitation, workers_share_invitation
+from palaver.cluster.membership.invitation import invite_founding_nodes
 from palaver.errors import PalaverError, StartError
-from palaver.gossip.credential_keeper import NodeCredentialManager
-from palaver.gossip.identity import check_invitation, workers_share_invitation
-from palaver.gossip.invitation import invite_founding_nodes
-from palaver.ledger import SqliteBanStorage
-from palaver.net.listening import bind_shared_port, explain_bind_error, reserve_port
-from palaver.net.platform import IS_LINUX
 from palaver.node.state_lock import StateLock
+from palaver.records.ledger import SqliteBanStorage
 from palaver.settings import Settings, Worker
 from palaver.settings.rules import listen_addresses
 from palaver.settings.workers import GOSSIP_HOST, MAX_PORT, gossip_port, rulings_file, side_port, worker_port
-from palaver.storage.disk_access import DiskAccess
-from palaver.storage.disk_threads import on_disk
 from palaver.timeouts import timeout_after
 
 log = logging.getLogger(__name__)

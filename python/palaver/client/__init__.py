@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from palaver.recording.room_recorder import RoomRecorder
     from palaver.rtc.patterns import TestPicture, TestTone
 else:
-    from palaver.lazy_imports import lazy_getattr
+    from palaver.base.lazy_imports import lazy_getattr
 
     __getattr__ = lazy_getattr(
         {

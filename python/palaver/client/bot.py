@@ -16,6 +16,7 @@ from typing import Any, Final, Literal, cast
 from aiortc import MediaStreamTrack
 from aiortc.mediastreams import MediaStreamError
 
+from palaver.base.tasks import TaskSet
 from palaver.client.client import Client
 from palaver.client.codec import new_id
 from palaver.client.errors import ClientError, MediaEnded
@@ -26,7 +27,6 @@ from palaver.client.reconnector import repeat_while_busy
 from palaver.client.recording import Kind, Recorder
 from palaver.errors import PalaverError
 from palaver.rtc.patterns import TestPicture, TestTone
-from palaver.tasks import TaskSet
 from palaver.timeouts import timeout_after
 
 Mode = Literal["media", "p2p"]

@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 from msgspec import Struct
 
+from palaver.base.time_slice import TimeSlice
 from palaver.client.channel_stream import WINDOW_BYTES
 from palaver.client.errors import ChannelError
 from palaver.client.events import Event
-from palaver.time_slice import TimeSlice
 from palaver.timeouts import timeout_after
 
 if TYPE_CHECKING:

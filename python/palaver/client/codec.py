@@ -10,7 +10,7 @@ from typing import Any, Final, Literal
 
 import msgspec
 
-from palaver.text.surrogates import replace_surrogates_in_json
+from palaver.base.text.surrogates import replace_surrogates_in_json
 
 Encoding = Literal["json", "msgpack"]
 

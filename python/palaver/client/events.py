@@ -9,7 +9,7 @@ from typing import Any
 
 from msgspec import Struct
 
-from palaver.time_slice import TimeSlice
+from palaver.base.time_slice import TimeSlice
 
 BACKLOG = 10_000
 """Maximum number of queued events. Beyond that, the oldest are dropped and the reader gets `eventsDropped`."""

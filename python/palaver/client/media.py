@@ -16,6 +16,7 @@ from typing import Any
 from aiortc import MediaStreamTrack, RTCPeerConnection
 from msgspec import convert
 
+from palaver.base.tasks import TaskSet
 from palaver.client.blocked_watch import BlockedWatch, watch_for_silence
 from palaver.client.codec import new_id
 from palaver.client.errors import ClientError, MediaEnded, RequestRefused
@@ -30,7 +31,6 @@ from palaver.client.quality_reports import report_quality
 from palaver.client.subscription import Subscription
 from palaver.client.transport import NodeTransport
 from palaver.rtc import MediaTimeline, SenderTrack
-from palaver.tasks import TaskSet
 
 RETRY_SECONDS = (1.0, 2.0, 4.0, 8.0, 15.0)
 """Backoff before a failed peer connection is replaced, in seconds, indexed by the number of earlier failures."""

@@ -20,18 +20,18 @@ from palaver.client.media_context import MediaContext
 from palaver.client.offer_inbox import TRANSPORT
 from palaver.client.subscription import BACKLOG
 from palaver.client.transport import is_alive, new_connection
-from palaver.rtc import CODECS, FanOut, SenderTrack, apply_description, close_connection, received_packets
-from palaver.rtc.connection import add_candidate, mline_of
-from palaver.rtc.timeline import Media
-from palaver.sdp import Description, NegotiatedSections, NoUsableMedia, Offer, complete_answer, reject_all
-from palaver.sdp.own_offers import (
+from palaver.protocol.sdp import Description, NegotiatedSections, NoUsableMedia, Offer, complete_answer, reject_all
+from palaver.protocol.sdp.own_offers import (
     complete_offer,
     translate_answer,
     with_content_labels,
     with_stopped_data,
     without_last_section,
 )
-from palaver.sdp.text import ParsedSdp
+from palaver.protocol.sdp.text import ParsedSdp
+from palaver.rtc import CODECS, FanOut, SenderTrack, apply_description, close_connection, received_packets
+from palaver.rtc.connection import add_candidate, mline_of
+from palaver.rtc.timeline import Media
 from palaver.timeouts import timeout_after
 
 T = TypeVar("T")

@@ -31,7 +31,7 @@ from palaver.client.events import Event
 from palaver.client.media_context import MediaContext
 from palaver.client.offer_inbox import TRANSPORT
 from palaver.client.peer_call import PeerCall
-from palaver.sdp import SdpError
+from palaver.protocol.sdp import SdpError
 from palaver.timeouts import timeout_at
 
 ANSWER_SECONDS = 5.0

@@ -14,11 +14,11 @@ from typing import Any, Final
 
 from msgspec import Struct
 
+from palaver.base.tasks import TaskSet
 from palaver.client.codec import new_id
 from palaver.client.errors import ClientError, PeerRefused, RequestRefused, RequestTimeout, SessionLost
 from palaver.client.events import Event
 from palaver.client.room import Peer, Room
-from palaver.tasks import TaskSet
 from palaver.timeouts import timeout_after
 
 REQUEST_TOPIC: Final = "palaver.ask"

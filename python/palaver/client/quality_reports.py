@@ -11,9 +11,9 @@ from typing import Any, Final
 
 from aiortc import RTCPeerConnection
 
+from palaver.base.version import VERSION
 from palaver.client.errors import ClientError
 from palaver.client.media_context import SignalingClient
-from palaver.version import VERSION
 
 PROGRAM: Final = f"palaver-python/{VERSION}"
 MEASURE_SECONDS: Final = 4.0

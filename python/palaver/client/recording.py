@@ -17,10 +17,10 @@ import av
 from av import AudioFrame, VideoFrame
 from msgspec import Struct
 
+from palaver.base.storage.media_files import create_private_file
+from palaver.base.tasks import TaskSet
 from palaver.errors import PalaverError
 from palaver.rtc.timeline import AUDIO_RATE, Media
-from palaver.storage.media_files import create_private_file
-from palaver.tasks import TaskSet
 
 Kind = Literal["audio", "video"]
 

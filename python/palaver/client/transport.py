@@ -14,6 +14,7 @@ from aiortc import InvalidStateError, RTCPeerConnection, RTCRtpTransceiver
 from palaver.client.errors import ClientError, MediaEnded, RequestRefused
 from palaver.client.ice_servers import Route, choose_ice_servers
 from palaver.client.media_context import SignalingClient
+from palaver.protocol.sdp import Description, SdpError
 from palaver.rtc import (
     FanOut,
     MediaTimeline,
@@ -25,7 +26,6 @@ from palaver.rtc import (
     reaches_peer,
 )
 from palaver.rtc.connection import PeerConnection
-from palaver.sdp import Description, SdpError
 
 CHECK_SECONDS = 0.75
 """Minimum timeout of an ICE connectivity check, in seconds. Allows for one STUN retransmission, which is sent after 0.5 s."""

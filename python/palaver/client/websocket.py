@@ -22,9 +22,9 @@ from urllib.parse import urlsplit
 from picows import WSError, WSFrame, WSHandshakeError, WSListener, WSMsgType, WSTransport, WSUpgradeResponse, ws_connect
 from python_socks import ProxyError
 
+from palaver.base.net.outgoing import default_trust, explain_failure, proxy_for, through
 from palaver.client.errors import ConnectionLost
 from palaver.client.node_selector import with_room_hint
-from palaver.net.outgoing import default_trust, explain_failure, proxy_for, through
 from palaver.protocol.close_codes import RESET_SUBPROTOCOL, CloseCode
 from palaver.settings.addresses import can_bind, is_address
 from palaver.timeouts import timeout_after

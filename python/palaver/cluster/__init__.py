@@ -5,6 +5,8 @@ Names that may need third-party packages are imported on first use, so that the 
 
 from typing import TYPE_CHECKING
 
+from palaver.base.lazy_imports import lazy_getattr
+from palaver.cluster.membership.cluster import Cluster
 from palaver.core import (
     BroadcastBuffer,
     FailureDetector,
@@ -23,38 +25,36 @@ from palaver.core import (
     WriteAheadLog,
 )
 from palaver.core.metrics_tracker import MetricsTracker
-from palaver.gossip.cluster import Cluster
-from palaver.lazy_imports import lazy_getattr
 
 if TYPE_CHECKING:
-    from palaver.gossip.authority import Authority
-    from palaver.gossip.bootstrap import BootstrapConfig
-    from palaver.gossip.identity import IdentityStore
-    from palaver.gossip.invitation import Invitation, read_invitation
-    from palaver.gossip.journal import EventJournal
-    from palaver.gossip.manager import ClusterManager
-    from palaver.gossip.member import ClusterMember, Vitals
-    from palaver.gossip.memory_transport import MemoryNetwork, MemoryTransport
-    from palaver.gossip.notice import NoticeError
-    from palaver.gossip.transport import Transport, TransportError
-    from palaver.gossip.udp_transport import UdpTransport
-    from palaver.links.tcp import ClusterLinks
+    from palaver.cluster.links.tcp import ClusterLinks
+    from palaver.cluster.membership.authority import Authority
+    from palaver.cluster.membership.bootstrap import BootstrapConfig
+    from palaver.cluster.membership.identity import IdentityStore
+    from palaver.cluster.membership.invitation import Invitation, read_invitation
+    from palaver.cluster.membership.journal import EventJournal
+    from palaver.cluster.membership.manager import ClusterManager
+    from palaver.cluster.membership.member import ClusterMember, Vitals
+    from palaver.cluster.membership.memory_transport import MemoryNetwork, MemoryTransport
+    from palaver.cluster.membership.notice import NoticeError
+    from palaver.cluster.membership.transport import Transport, TransportError
+    from palaver.cluster.membership.udp_transport import UdpTransport
     from palaver.observe import DiagnosticTool, MetricsExporter
 else:
     __getattr__ = lazy_getattr(
         {
-            "palaver.gossip.authority": ["Authority"],
-            "palaver.gossip.bootstrap": ["BootstrapConfig"],
-            "palaver.gossip.identity": ["IdentityStore"],
-            "palaver.gossip.invitation": ["Invitation", "read_invitation"],
-            "palaver.gossip.journal": ["EventJournal"],
-            "palaver.gossip.manager": ["ClusterManager"],
-            "palaver.gossip.member": ["ClusterMember", "Vitals"],
-            "palaver.gossip.memory_transport": ["MemoryNetwork", "MemoryTransport"],
-            "palaver.gossip.notice": ["NoticeError"],
-            "palaver.gossip.transport": ["Transport", "TransportError"],
-            "palaver.gossip.udp_transport": ["UdpTransport"],
-            "palaver.links.tcp": ["ClusterLinks"],
+            "palaver.cluster.membership.authority": ["Authority"],
+            "palaver.cluster.membership.bootstrap": ["BootstrapConfig"],
+            "palaver.cluster.membership.identity": ["IdentityStore"],
+            "palaver.cluster.membership.invitation": ["Invitation", "read_invitation"],
+            "palaver.cluster.membership.journal": ["EventJournal"],
+            "palaver.cluster.membership.manager": ["ClusterManager"],
+            "palaver.cluster.membership.member": ["ClusterMember", "Vitals"],
+            "palaver.cluster.membership.memory_transport": ["MemoryNetwork", "MemoryTransport"],
+            "palaver.cluster.membership.notice": ["NoticeError"],
+            "palaver.cluster.membership.transport": ["Transport", "TransportError"],
+            "palaver.cluster.membership.udp_transport": ["UdpTransport"],
+            "palaver.cluster.links.tcp": ["ClusterLinks"],
             "palaver.observe": ["DiagnosticTool", "MetricsExporter"],
         }
     )

@@ -1378,7 +1378,7 @@ _L = TypeVar("_L", bound="RoomEventListener")
 class LoadRun:
     """Load generator that executes a plan on a native thread, so that the benchmark does not measure Python.
 
-    ``plan`` has the attributes of ``palaver.bench.plan.Plan``. The thread ends by itself, because every phase has a deadline,
+    ``plan`` has the attributes of ``palaver.cli.bench.plan.Plan``. The thread ends by itself, because every phase has a deadline,
     except for the waiting phase of a plan in rounds.
 
     Deleting the object ends the run immediately, without graceful disconnects. Raise ArgumentError for an invalid plan.
@@ -1415,7 +1415,7 @@ class LoadRun:
         """Return whether ``finish`` would return immediately."""
 
     def finish(self) -> dict[str, Any]:
-        """Wait for the end and return the report (see ``palaver.bench.load_test.Report``).
+        """Wait for the end and return the report (see ``palaver.cli.bench.load_test.Report``).
 
         Raise OSError if the kernel refuses an operation, and ArgumentError if called again.
         """
@@ -1905,7 +1905,7 @@ class HandshakePool:
     def accept(
         self, listener: int, tls: TlsServerConfig | None, deadline: float, batch: tuple[int, int, bool], /
     ) -> tuple[int, bool]:
-        """Accept connections from a non-blocking listener, as a `BatchAcceptor` of `palaver.net.acceptor`."""
+        """Accept connections from a non-blocking listener, as a `BatchAcceptor` of `palaver.base.net.acceptor`."""
 
     def read(self) -> bool:
         """Read once from each readable socket, and answer handshakes. Return whether any socket is ready or refused."""

@@ -17,6 +17,9 @@ from pathlib import Path
 from time import monotonic
 from typing import Any, Final, Self, TypedDict, TypeVar, Unpack
 
+from palaver.base.storage.private_file import lock_directory
+from palaver.base.tasks import TaskSet
+from palaver.base.time_slice import TimeSlice
 from palaver.core._native import (
     BroadcastRun,
     ClusterDriver,
@@ -48,9 +51,6 @@ from palaver.core.join_status import JoinStatus, is_ip_address, restate_for_secr
 from palaver.core.shared_map import SharedMap
 from palaver.core.types import EngineSetting
 from palaver.errors import SettingsError
-from palaver.storage.private_file import lock_directory
-from palaver.tasks import TaskSet
-from palaver.time_slice import TimeSlice
 from palaver.timeouts import timeout_after, timeout_at
 
 log = logging.getLogger(__name__)

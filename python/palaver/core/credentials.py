@@ -6,11 +6,11 @@ import hmac
 from pathlib import Path
 from typing import Final
 
+from palaver.base.storage.private_file import read_private, write_private
+from palaver.base.text.shared_secrets import MIN_SECRET_BYTES, normalize_secret
 from palaver.core._native import KeyManager
 from palaver.core.errors import ArgumentError
 from palaver.errors import SettingsError
-from palaver.storage.private_file import read_private, write_private
-from palaver.text.shared_secrets import MIN_SECRET_BYTES, normalize_secret
 
 IDENTITY_FILE: Final = "identity"
 """Name of the file with a member's private key."""

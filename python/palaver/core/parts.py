@@ -8,9 +8,9 @@ from inspect import signature
 from typing import Any, Final
 from weakref import WeakValueDictionary, ref
 
+from palaver.base.time_slice import TimeSlice
 from palaver.core._native import GossipMessage, KeyManager, MembershipTable, ProductionNode, State
 from palaver.core.errors import StoppedError
-from palaver.time_slice import TimeSlice
 from palaver.timeouts import timeout_after
 
 MAX_LOG_ENTRIES: Final = 4_096

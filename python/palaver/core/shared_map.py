@@ -13,9 +13,9 @@ from queue import SimpleQueue
 from time import monotonic
 from typing import Self
 
+from palaver.base.time_slice import TimeSlice
 from palaver.core._native import MapReplica
 from palaver.core.errors import StoppedError
-from palaver.time_slice import TimeSlice
 
 log = logging.getLogger(__name__)
 

@@ -10,6 +10,7 @@ from typing import Any, Final, Self, TypeVar
 import msgspec
 from msgspec import Raw, Struct
 
+from palaver.base.tasks import TaskSet
 from palaver.errors import PalaverError
 from palaver.gateway import ClientGateway
 from palaver.native import Outbox
@@ -19,7 +20,6 @@ from palaver.protocol.codec import BINARY, MSGPACK, data_frame, payload_of, spli
 from palaver.protocol.methods.session import Empty, Heartbeat, Join, JoinResult, Leave, Resume
 from palaver.protocol.types import Params
 from palaver.signaling.ports import GOING_AWAY, SOCKET_LOST, Connection, FastPathHandler
-from palaver.tasks import TaskSet
 
 log = logging.getLogger(__name__)
 R = TypeVar("R")

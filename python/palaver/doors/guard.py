@@ -13,6 +13,7 @@ from typing import Final, NamedTuple, TypeVar, cast
 from aiohttp import web
 from aiohttp.http import HttpProcessingError
 
+from palaver.base.net.turn_share import TurnShare
 from palaver.doors.client import ClientEventListener, InProcessClient, RequestRefused, RequestRefusedAsBusy
 from palaver.doors.entrance import Entrance, HttpEntrance, HttpError, SocketEntrance
 from palaver.doors.http_connection import SERVER, DoorHttpConnection
@@ -22,7 +23,6 @@ from palaver.gateway import ClientGateway
 from palaver.gateway.handshake import AcceptedUpgrade, Request, host_name, origin_refusal, upgrade_refusal
 from palaver.gateway.refusal import HttpRefusal
 from palaver.gateway.upgrade import DOOR_SECONDS, availability_refusal, record_refusal
-from palaver.net.turn_share import TurnShare
 from palaver.protocol.compression import ENCODING_RULE, ENCODINGS, decompress
 from palaver.protocol.errors import ProtocolError
 from palaver.rooms.rights import Claims

@@ -11,10 +11,10 @@ from typing import Final
 from aiohttp import web
 from aiohttp.http import HttpProcessingError
 
+from palaver.base.net.http_server_log import SERVER_LOG
+from palaver.base.net.platform import has_peer_closed
 from palaver.gateway.connection_table import ConnectionTable
 from palaver.gateway.handshake import MAX_HEAD_BYTES
-from palaver.net.http_server_log import SERVER_LOG
-from palaver.net.platform import has_peer_closed
 
 log = logging.getLogger(__name__)
 

@@ -24,9 +24,9 @@ from palaver.protocol.methods.conversation import UpdatePeer, UpdatePeerResult
 from palaver.protocol.methods.producer import ChangedFlagResult, CreateProducer
 from palaver.protocol.methods.session import Join, JoinOffer, JoinResult
 from palaver.protocol.methods.transport import SdpOffer, SdpOfferResult
+from palaver.protocol.sdp.text import ParsedSdp
 from palaver.protocol.types import Kind, Result, Source
 from palaver.rooms.participant import Participant
-from palaver.sdp.text import ParsedSdp
 
 log = logging.getLogger(__name__)
 

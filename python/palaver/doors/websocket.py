@@ -7,12 +7,12 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Final, Self, cast
 
+from palaver.base.net.platform import has_peer_closed
+from palaver.base.net.turn_share import TurnShare
 from palaver.gateway import WebSocketConnection
 from palaver.gateway.connection_table import ConnectionTable
 from palaver.gateway.inbox import Inbox
 from palaver.gateway.message_handler import batch_receiver
-from palaver.net.platform import has_peer_closed
-from palaver.net.turn_share import TurnShare
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.errors import ProtocolError
 from palaver.signaling.ports import Connection

@@ -25,9 +25,9 @@ from palaver.doors.media_session_table import IcePatchBody, MediaSessionTable
 from palaver.doors.requests import HTTP_STATUS, RequestHead, bearer_of, error_of
 from palaver.doors.stream_keys import StreamKeys
 from palaver.gateway.public_url import location_of
+from palaver.protocol.sdp.text import SdpError
 from palaver.protocol.types import IceServer
 from palaver.records.invitations import ENCODER_SUFFIX
-from palaver.sdp.text import SdpError
 from palaver.settings import GatewaySettings
 
 CORS: Final = {

@@ -14,9 +14,12 @@ from typing import Any, Final, TypeVar, cast
 
 from msgspec.structs import replace
 
+from palaver.base.forks import parent_only_sets
+from palaver.base.net.acceptor import AcceptBatch, Acceptor
+from palaver.base.net.listening import Address, explain_bind_error, open_listener
+from palaver.base.net.platform import has_peer_closed
 from palaver.core import CoreError
 from palaver.errors import StartError
-from palaver.forks import parent_only_sets
 from palaver.gateway.connection import WebSocketConnection, encode_dict
 from palaver.gateway.connection_table import ConnectionTable, RefusalReporter, Socket, log
 from palaver.gateway.counters import GatewayCounters
@@ -31,9 +34,6 @@ from palaver.gateway.socket_transport import new_transport
 from palaver.gateway.tls import GatewayTls, TlsState
 from palaver.gateway.upgrade import PendingUpgrade, Steering, capacity_refusal, is_abandoned_upgrade
 from palaver.native import SocketPoller, TlsHandshake
-from palaver.net.acceptor import AcceptBatch, Acceptor
-from palaver.net.listening import Address, explain_bind_error, open_listener
-from palaver.net.platform import has_peer_closed
 from palaver.protocol.close_codes import CloseCode
 from palaver.settings import GatewaySettings
 from palaver.settings.addresses import LOOPBACK

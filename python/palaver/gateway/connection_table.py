@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from itertools import count
 from typing import Any, Protocol
 
+from palaver.base.ticks import TICK_SECONDS, seconds_until_tick
 from palaver.gateway.counters import GatewayCounters
 from palaver.gateway.keepalive import CHECKS_PER_PING
 from palaver.gateway.message_handler import Message, MessageHandler
@@ -24,7 +25,6 @@ from palaver.settings import GatewaySettings
 from palaver.settings.addresses import limit_key
 from palaver.signaling.message import RateLimiter
 from palaver.signaling.ports import Connection
-from palaver.ticks import TICK_SECONDS, seconds_until_tick
 from palaver.timeouts import timeout_after
 
 log = logging.getLogger("palaver.gateway")

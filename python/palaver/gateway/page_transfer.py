@@ -13,10 +13,10 @@ from contextlib import suppress
 from http import HTTPStatus
 from typing import Final
 
+from palaver.base.net.platform import TCP_NOTSENT_LOWAT, set_write_timeout
 from palaver.gateway.connection_table import ConnectionTable
 from palaver.gateway.handshake import Request, is_websocket_request, parse_request
 from palaver.gateway.page_source import PageRequest, PageResponse
-from palaver.net.platform import TCP_NOTSENT_LOWAT, set_write_timeout
 
 PIECE_BYTES: Final = 16 * 1024
 """Size of one write, in bytes. A slow reader makes the process buffer at most one piece, and the kernel a few."""

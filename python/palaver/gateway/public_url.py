@@ -6,8 +6,8 @@ import re
 from collections.abc import Mapping
 from urllib.parse import urlsplit
 
+from palaver.base.net.outgoing import port_of
 from palaver.gateway.handshake import host_name
-from palaver.net.outgoing import port_of
 from palaver.settings import GatewaySettings, Settings
 from palaver.settings.page_url import public_base_url
 

@@ -6,13 +6,13 @@ import math
 import socket
 from collections.abc import Callable
 
+from palaver.base.net.acceptor import AcceptBatch
 from palaver.gateway import handshake_advice
 from palaver.gateway.connection_table import ConnectionTable, log
 from palaver.gateway.policy import HandshakePolicy
 from palaver.gateway.tls import tls_error
 from palaver.gateway.upgrade import record_abort, record_limit
 from palaver.native import HandshakePool, TlsHandshake, TlsServerConfig
-from palaver.net.acceptor import AcceptBatch
 
 InboxFinder = Callable[[str], int | None]
 """Function that returns the descriptor of the queue of the worker that should get a room's sockets, or None if they stay."""

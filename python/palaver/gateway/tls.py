@@ -9,10 +9,10 @@ import ssl
 from collections.abc import Callable
 from typing import Any, Final
 
+from palaver.base.net.acceptor import open_transport
 from palaver.core import CoreError
 from palaver.gateway.connection_table import ConnectionTable, log
 from palaver.native import TlsHandshake, TlsServerConfig
-from palaver.net.acceptor import open_transport
 from palaver.settings import GatewaySettings
 from palaver.settings.tls import read_chain, read_pem, server_tls
 

@@ -13,6 +13,8 @@ from functools import partial
 from http import HTTPStatus
 from typing import Any, Final, cast
 
+from palaver.base.net.acceptor import RESERVED_DESCRIPTORS, accepted_socket, lowest_reserved_descriptor, open_transport
+from palaver.base.net.platform import has_peer_closed
 from palaver.core import CoreError
 from palaver.gateway import handshake_advice
 from palaver.gateway.client_hello import MAX_HELLO_BYTES, examine_hello
@@ -37,8 +39,6 @@ from palaver.gateway.refusal import ONE_PROXY_ADDRESS, HttpRefusal
 from palaver.gateway.socket_transport import SocketTransport, is_session_resumed, new_transport
 from palaver.gateway.tls import GatewayTls, TlsOrigin, TlsState, tls_error
 from palaver.native import room_hint
-from palaver.net.acceptor import RESERVED_DESCRIPTORS, accepted_socket, lowest_reserved_descriptor, open_transport
-from palaver.net.platform import has_peer_closed
 
 _NO_RESPONSE: Final = 0
 _PEEK: Final = int(socket.MSG_PEEK | socket.MSG_DONTWAIT)

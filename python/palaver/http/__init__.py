@@ -7,6 +7,6 @@ from palaver.http.key_sets import KeySets as KeySets
 if TYPE_CHECKING:
     from palaver.http.side_port import SidePortHttpServer as SidePortHttpServer
 else:
-    from palaver.lazy_imports import lazy_getattr
+    from palaver.base.lazy_imports import lazy_getattr
 
     __getattr__ = lazy_getattr({"palaver.http.side_port": ["SidePortHttpServer"]})

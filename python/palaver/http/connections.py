@@ -14,10 +14,10 @@ from typing import Any, Final, cast
 from aiohttp import web
 from aiohttp.typedefs import Handler
 
-from palaver.net.acceptor import RESERVED_FOR_FILES, Acceptor
-from palaver.net.http_server_log import SERVER_LOG
-from palaver.net.listening import Address
-from palaver.net.platform import set_write_timeout
+from palaver.base.net.acceptor import RESERVED_FOR_FILES, Acceptor
+from palaver.base.net.http_server_log import SERVER_LOG
+from palaver.base.net.listening import Address
+from palaver.base.net.platform import set_write_timeout
 
 MAX_CONNECTIONS: Final = 1024
 """Maximum number of connections to the HTTP port for health checks, metrics and admin API, if the open-file limit allows."""

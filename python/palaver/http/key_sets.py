@@ -9,14 +9,14 @@ from pathlib import Path
 from typing import Final
 
 from palaver.auth.keys import Keys, VerificationKey, read_key_set
+from palaver.base.net.http_client import HttpClient
+from palaver.base.net.outgoing import RequestFailed
+from palaver.base.storage.disk_threads import read_disk
+from palaver.base.tasks import cancel_and_wait
 from palaver.errors import SettingsError
-from palaver.net.http_client import HttpClient
-from palaver.net.outgoing import RequestFailed
 from palaver.settings import AuthSettings
 from palaver.settings.addresses import redacted_source
 from palaver.settings.keys import decode
-from palaver.storage.disk_threads import read_disk
-from palaver.tasks import cancel_and_wait
 
 MAX_KEY_SET_BYTES: Final = 256 * 1024
 """Maximum size of a key set, in bytes. A 4096-bit RSA key takes 1 KiB, with certificates 10 KiB."""

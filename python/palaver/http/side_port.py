@@ -19,6 +19,7 @@ from aiohttp.typedefs import Handler, Middleware
 
 from palaver.admin.api import AdminApi
 from palaver.admin.web import AdminHttpHandlers
+from palaver.base.net.listening import explain_bind_error
 from palaver.errors import StartError
 from palaver.gateway import ClientGateway
 from palaver.gateway.page_source import PageRequest
@@ -26,7 +27,6 @@ from palaver.http.connections import HttpAcceptor, HttpConnection, track_activit
 from palaver.http.page_server import CONFIG_PATH, DEFAULT_HEADERS, PageConfig, PageServer
 from palaver.http.pages import CONSOLE_FILES, PAGE_FILES
 from palaver.http.worker_metrics import WorkerMetrics
-from palaver.net.listening import explain_bind_error
 from palaver.observe import Metric, MetricsExporter
 from palaver.settings.addresses import url_host
 from palaver.settings.groups import GatewaySettings, HttpSettings

@@ -10,10 +10,10 @@ from typing import Final
 
 import aiohttp
 
+from palaver.base.tasks import cancel_and_wait
 from palaver.observe import MetricsExporter
 from palaver.settings import Worker
 from palaver.settings.addresses import local_address
-from palaver.tasks import cancel_and_wait
 
 log = logging.getLogger(__name__)
 

@@ -14,8 +14,8 @@ from concurrent.futures import Future, ThreadPoolExecutor, as_completed
 from functools import partial
 from typing import Final, NamedTuple
 
+from palaver.base.net.stun import parse_server, request_binding
 from palaver.errors import StartError
-from palaver.net.stun import parse_server, request_binding
 from palaver.settings import MediaSettings, Settings
 from palaver.settings.addresses import ANY_ADDRESS, host_addresses, is_private
 

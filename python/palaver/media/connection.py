@@ -9,9 +9,9 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, NamedTuple, Protocol
 
 from palaver.observe.connection_outcomes import GIVE_UP_SECONDS, Outcome, Path
+from palaver.protocol.sdp import Description, NegotiatedSections, SdpError, Section
+from palaver.protocol.sdp.translation import TranslatedOffer
 from palaver.rooms.tracks import MAX_LAYER, DataChannels
-from palaver.sdp import Description, NegotiatedSections, SdpError, Section
-from palaver.sdp.translation import TranslatedOffer
 from palaver.signaling.ports import BadSdp, Candidate, Direction, TransportState
 
 CONNECT_SECONDS: Final = 30.0
@@ -68,7 +68,7 @@ class MediaConnection(ABC):
         self.identity: tuple[str, ...] = ()
         """ICE credentials and certificate of the client, once known."""
         self.streams: dict[str, str] = {}
-        """MediaStream id of each outgoing section by mid. See `palaver.sdp.streams`."""
+        """MediaStream id of each outgoing section by mid. See `palaver.protocol.sdp.streams`."""
         self.data_channels: dict[str, float] = {}
         """Monotonic time at which each open data channel was opened, by label."""
         self.hangs_on_close = False

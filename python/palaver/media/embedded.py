@@ -19,12 +19,12 @@ from weakref import WeakValueDictionary
 
 from msgspec.structs import replace
 
+from palaver.base.net.turn_share import TurnShare
+from palaver.base.tasks import TaskSet
 from palaver.media.connection import IncomingSection, LayerLimits, MediaConnection, OutgoingSection
 from palaver.media.transport import Consumer, Producer, Transport
-from palaver.net.turn_share import TurnShare
 from palaver.observe.connection_outcomes import Attempt, ConnectionOutcomes, Outcome, Path
-from palaver.rooms.tracks import BACKUP_SUFFIX, DataChannels
-from palaver.sdp import (
+from palaver.protocol.sdp import (
     Codec,
     Description,
     NoUsableMedia,
@@ -34,9 +34,10 @@ from palaver.sdp import (
     local_candidates,
     reject_all,
 )
-from palaver.sdp.streams import set_stream_ids
-from palaver.sdp.text import MAX_SECTIONS
-from palaver.sdp.translation import TranslatedOffer
+from palaver.protocol.sdp.streams import set_stream_ids
+from palaver.protocol.sdp.text import MAX_SECTIONS
+from palaver.protocol.sdp.translation import TranslatedOffer
+from palaver.rooms.tracks import BACKUP_SUFFIX, DataChannels
 from palaver.signaling.ports import (
     BadSdp,
     Candidate,
@@ -52,7 +53,6 @@ from palaver.signaling.ports import (
     SfuTransportId,
     TransportState,
 )
-from palaver.tasks import TaskSet
 
 log = logging.getLogger(__name__)
 
@@ -204,7 +204,7 @@ class EmbeddedMediaNode(ABC):
     async def apply_offer(
         self, handle: SfuTransportId, direction: Direction, offer: TranslatedOffer
     ) -> SdpWithConsumerMids:
-        """Apply an offer that the room's owner has translated. See `palaver.sharing.media.rpc.TranslatedNegotiation`."""
+        """Apply an offer that the room's owner has translated. See `palaver.cluster.rooms.media.rpc.TranslatedNegotiation`."""
         transport = self._ensure_transport(handle)
         async with transport.lock, self._queue(handle.room, is_large=offer.size > LARGE_SDP_BYTES):
             await self._wait_for_turn(transport)

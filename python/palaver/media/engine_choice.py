@@ -10,12 +10,12 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
+from palaver.base.net.cpu_usage import available_cores
+from palaver.base.net.listening import LOW_PORT_ADVICE
+from palaver.base.net.platform import IS_LINUX
 from palaver.errors import StartError
 from palaver.media.address_discovery import TIMEOUT_SECONDS, AddressSource, stun_source
 from palaver.media.embedded import EmbeddedMediaNode, MediaHealthIssue
-from palaver.net.cpu_usage import available_cores
-from palaver.net.listening import LOW_PORT_ADVICE
-from palaver.net.platform import IS_LINUX
 from palaver.settings import MediaSettings, Settings
 from palaver.settings.groups import MAX_MEDIA_THREADS
 from palaver.settings.rules import listen_addresses

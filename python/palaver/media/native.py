@@ -1,6 +1,6 @@
 """Media node with the native engine, which forwards packets without decoding them, over a single port.
 
-The engine sees a rewritten form of each client's SDP; see `palaver.sdp.translation` and `palaver.sdp.agreement`.
+The engine sees a rewritten form of each client's SDP; see `translation.py` and `agreement.py` in `protocol/sdp/`.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, Final, assert_never, cast
 import msgspec
 from msgspec import Struct
 
-from palaver.forks import parent_only_ports
+from palaver.base.forks import parent_only_ports
 from palaver.media._engine import (
     ChannelBroken,
     ChannelChanged,
@@ -49,13 +49,13 @@ from palaver.media.embedded import EmbeddedMediaNode, MediaHealthIssue, OnLayers
 from palaver.media.pipes import Pipes
 from palaver.media.shards import ShardPlacement, ShardSpeakers
 from palaver.media.transport import Producer
+from palaver.protocol.sdp import Description, NegotiatedSections, SdpError, Section
+from palaver.protocol.sdp.codecs import NATIVE_CODECS
+from palaver.protocol.sdp.later_offers import LaterOffers
+from palaver.protocol.sdp.local_candidates import replace_candidates
+from palaver.protocol.sdp.text import MAX_NATIVE_SECTIONS
+from palaver.protocol.sdp.translation import TranslatedOffer
 from palaver.rooms.tracks import BACKUP_SUFFIX, MAX_LAYER, DataChannels
-from palaver.sdp import Description, NegotiatedSections, SdpError, Section
-from palaver.sdp.codecs import NATIVE_CODECS
-from palaver.sdp.later_offers import LaterOffers
-from palaver.sdp.local_candidates import replace_candidates
-from palaver.sdp.text import MAX_NATIVE_SECTIONS
-from palaver.sdp.translation import TranslatedOffer
 from palaver.signaling.ports import (
     BadSdp,
     Candidate,

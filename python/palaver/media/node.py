@@ -14,6 +14,8 @@ from aiortc import MediaStreamTrack, RTCRtpTransceiver
 
 from palaver.media.connection import LayerLimits, MediaConnection, is_incoming
 from palaver.media.embedded import EmbeddedMediaNode, OnLayersChanged, OnState
+from palaver.protocol.sdp import Description, MediaEngineSection, NegotiatedSections, Section
+from palaver.protocol.sdp.translation import TranslatedOffer
 from palaver.rooms.tracks import DataChannels
 from palaver.rtc import (
     CODECS,
@@ -26,8 +28,6 @@ from palaver.rtc import (
     close_connection,
     peer_connection,
 )
-from palaver.sdp import Description, MediaEngineSection, NegotiatedSections, Section
-from palaver.sdp.translation import TranslatedOffer
 from palaver.signaling.ports import (
     BadSdp,
     Direction,

@@ -9,7 +9,7 @@ from typing import cast
 from msgspec import Struct
 
 from palaver.media.connection import IncomingSection, LayerLimits, MediaConnection, OutgoingSection
-from palaver.sdp.streams import assign_streams, find_section, join_stream
+from palaver.protocol.sdp.streams import assign_streams, find_section, join_stream
 from palaver.signaling.ports import Candidate, Kind, MediaUnavailable, SdpWithConsumerMids, SfuTransportId
 
 MAX_EARLY_CANDIDATES = 64

@@ -10,6 +10,6 @@ if TYPE_CHECKING:
     from palaver.node.node import TICK_SECONDS as TICK_SECONDS
     from palaver.node.node import SignalingNode as SignalingNode
 else:
-    from palaver.lazy_imports import lazy_getattr
+    from palaver.base.lazy_imports import lazy_getattr
 
     __getattr__ = lazy_getattr({"palaver.node.node": ["QUICK_CLOSE_SECONDS", "SignalingNode", "TICK_SECONDS", "log"]})

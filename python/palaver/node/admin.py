@@ -23,12 +23,12 @@ from palaver.admin import (
 from palaver.admin.open_rooms import moving_rooms_operation
 from palaver.admin.relay_clients import RelayClientsApi
 from palaver.admin.room_state import RoomStateApi
+from palaver.cluster.rooms.owner_requests import RequestHandler
 from palaver.features.recording.feature import Recordings
 from palaver.node.cluster_admin import GossipClusterAdmin, MajoritySource, NatsClusterAdmin, StatusSource
 from palaver.node.event_delivery import event_order_operations
 from palaver.node.gossip_membership import GossipMembership
 from palaver.node.report import describe_relay_client, node_report, node_view
-from palaver.sharing.owner_requests import RequestHandler
 
 if TYPE_CHECKING:
     from palaver.node.parts import NodeParts

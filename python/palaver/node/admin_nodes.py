@@ -7,8 +7,10 @@ import time
 from collections.abc import Callable
 
 from palaver.admin import AdminResponse, NodeRef, RoomLocation
-from palaver.links.port import NO_OWNER, NodeIncarnation
-from palaver.links.tcp import LINKABLE_STATUSES
+from palaver.cluster.links.port import NO_OWNER, NodeIncarnation
+from palaver.cluster.links.tcp import LINKABLE_STATUSES
+from palaver.cluster.rooms import wire
+from palaver.cluster.rooms.clients.remote_clients import RemoteClient
 from palaver.node.cluster_rooms import POLL_SECONDS, RoomRouterDriver, resolve_future
 from palaver.node.membership import Membership, machines_of
 from palaver.protocol.errors import ProtocolError
@@ -16,8 +18,6 @@ from palaver.rooms.room import Room
 from palaver.rooms.session import SignalingSession
 from palaver.rooms.session_manager import SessionManager
 from palaver.settings import Worker
-from palaver.sharing import wire
-from palaver.sharing.clients.remote_clients import RemoteClient
 
 
 class LinkedClusterAdminClient:

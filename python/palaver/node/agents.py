@@ -27,6 +27,9 @@ from msgspec import Struct, field
 from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.requests import AdminRequest, AdminResponse, decode_response
 from palaver.auth.tokens import KEY_WITHDRAWN, mint_for_room
+from palaver.cluster.links.port import NO_OWNER, NodeIncarnation
+from palaver.cluster.rooms import wire
+from palaver.cluster.rooms.owner_requests import OwnerReplyCallback
 from palaver.features.agents.feature import NO_CALLERS, Agents
 from palaver.features.agents.jobs import (
     MAX_JOBS,
@@ -50,7 +53,6 @@ from palaver.features.agents.jobs import (
     release_job,
     update_job,
 )
-from palaver.links.port import NO_OWNER, NodeIncarnation
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.events import JobOffered
 from palaver.protocol.methods.agent import JobOfferStatus
@@ -63,8 +65,6 @@ from palaver.rooms.rights import Claims, WorkerClaim
 from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings
-from palaver.sharing import wire
-from palaver.sharing.owner_requests import OwnerReplyCallback
 
 log = logging.getLogger(__name__)
 R = TypeVar("R", bound=Result)

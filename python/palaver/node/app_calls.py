@@ -11,11 +11,11 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
+from palaver.base.tasks import TaskSet
 from palaver.features.app_methods.methods import AppCall, AppCallTimeout, CallKey
 from palaver.observe.logs import current_traceparent, trace_context
 from palaver.protocol.errors import AppMethodError, NodeBusyError, ProtocolError
 from palaver.signaling.media import BUSY_RETRY_MS
-from palaver.tasks import TaskSet
 
 T = TypeVar("T")
 

@@ -19,6 +19,8 @@ from palaver.admin.cluster_schemas import (
     ReachabilityView,
 )
 from palaver.cluster import ClusterMember, NoticeError
+from palaver.cluster.rooms.voting.majority import Majority
+from palaver.cluster.rooms.wire import NodeStatus
 from palaver.core import CoreError
 from palaver.core import events as cluster_events
 from palaver.errors import SettingsError
@@ -27,8 +29,6 @@ from palaver.node.gossip_membership import GossipMembership
 from palaver.node.membership import Membership
 from palaver.observe import DiagnosticTool
 from palaver.protocol.errors import ProtocolError
-from palaver.sharing.voting.majority import Majority
-from palaver.sharing.wire import NodeStatus
 
 log = logging.getLogger(__name__)
 

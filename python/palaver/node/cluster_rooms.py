@@ -13,30 +13,30 @@ from itertools import count
 from pathlib import Path
 from typing import Final, TypeVar
 
+from palaver.base.net.turn_share import TurnShare
+from palaver.base.storage.disk_access import DiskAccess
+from palaver.base.storage.disk_threads import on_disk
+from palaver.cluster.links.port import NO_OWNER, NodeIncarnation
+from palaver.cluster.links.tcp import ClusterLinks
+from palaver.cluster.rooms.media.hosted_media import EngineFactory, MediaRpcServer
+from palaver.cluster.rooms.names.relay import NAME_PREFIX, NameRelay
+from palaver.cluster.rooms.owner_requests import RequestHandler
+from palaver.cluster.rooms.roster import NodeRoster
+from palaver.cluster.rooms.router import DeferredRoomRouter, RoomRouter
+from palaver.cluster.rooms.voting.majority import Majority
+from palaver.cluster.rooms.voting.voter_store import Voter
+from palaver.cluster.rooms.wire import USER_TICKETS, NodeStatus
 from palaver.core import events
 from palaver.errors import SettingsError
 from palaver.gateway import ClientGateway
-from palaver.links.port import NO_OWNER, NodeIncarnation
-from palaver.links.tcp import ClusterLinks
-from palaver.net.turn_share import TurnShare
 from palaver.node.membership import InterNodeLinks, Membership, host_of, links_of, machines_of
 from palaver.node.worker_handoff import WorkerHandoff
 from palaver.observe.load import Load
 from palaver.settings import LiveSettings, Settings
 from palaver.settings.addresses import url_host
 from palaver.settings.workers import Worker
-from palaver.sharing.media.hosted_media import EngineFactory, MediaRpcServer
-from palaver.sharing.names.relay import NAME_PREFIX, NameRelay
-from palaver.sharing.owner_requests import RequestHandler
-from palaver.sharing.roster import NodeRoster
-from palaver.sharing.router import DeferredRoomRouter, RoomRouter
-from palaver.sharing.voting.majority import Majority
-from palaver.sharing.voting.voter_store import Voter
-from palaver.sharing.wire import USER_TICKETS, NodeStatus
 from palaver.signaling.plane import SignalingPlane
 from palaver.signaling.ports import MediaNode
-from palaver.storage.disk_access import DiskAccess
-from palaver.storage.disk_threads import on_disk
 
 log = logging.getLogger(__name__)
 T = TypeVar("T")

@@ -6,12 +6,12 @@ import logging
 import time
 from typing import Final
 
+from palaver.base.ticks import next_tick
 from palaver.node.cluster_rooms import RoomRouterDriver
 from palaver.node.gossip_membership import GossipMembership
 from palaver.node.membership import Membership
 from palaver.settings import LiveSettings
 from palaver.settings.remarks import TWO_MACHINES_REFUSE
-from palaver.ticks import next_tick
 
 log = logging.getLogger(__name__)
 

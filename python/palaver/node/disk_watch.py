@@ -9,8 +9,8 @@ from contextlib import AbstractContextManager, ExitStack, asynccontextmanager, c
 from pathlib import Path
 from typing import Final, TypeVar
 
-from palaver.storage.disk_access import GIVE_UP_SECONDS, HANG_SECONDS, AnyPath, DiskTimeoutError, running_accesses
-from palaver.storage.disk_threads import DiskThreads, on_disk, unfinished_calls
+from palaver.base.storage.disk_access import GIVE_UP_SECONDS, HANG_SECONDS, AnyPath, DiskTimeoutError, running_accesses
+from palaver.base.storage.disk_threads import DiskThreads, on_disk, unfinished_calls
 
 T = TypeVar("T")
 

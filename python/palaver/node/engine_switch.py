@@ -8,9 +8,9 @@ import logging
 import math
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple, Protocol
 
+from palaver.base.version import debug_build_warning
 from palaver.errors import StartError
 from palaver.protocol.errors import ProtocolError
-from palaver.version import debug_build_warning
 
 if TYPE_CHECKING:
     from palaver.media import EmbeddedMediaNode

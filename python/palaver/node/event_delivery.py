@@ -16,13 +16,13 @@ from palaver.admin import EventsApi
 from palaver.admin.cluster_client import ClusterAdminClient
 from palaver.admin.operation import Operation
 from palaver.admin.requests import AdminRequest, decode_response
+from palaver.base.storage.disk_threads import on_disk
+from palaver.base.tasks import TaskSet, cancel_and_wait
 from palaver.node.cluster_rooms import RoomRouterDriver
 from palaver.node.state_lock import StateLock, can_lock
 from palaver.protocol.egress_webhooks import signing_secret
 from palaver.rooms.observer import RoomIncarnation
 from palaver.settings import LiveSettings, Settings, Worker
-from palaver.storage.disk_threads import on_disk
-from palaver.tasks import TaskSet, cancel_and_wait
 from palaver.webhooks import WebhookService
 from palaver.webhooks.callbacks import ApplicationCallbacks
 from palaver.webhooks.egress_delivery import EgressFormat

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
+from palaver.base.storage.disk_threads import PolledFile
 from palaver.settings.tls import certificate_expiry
-from palaver.storage.disk_threads import PolledFile
 
 if TYPE_CHECKING:
     from palaver.node.parts import NodeParts

@@ -15,23 +15,23 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from palaver.base.net.outgoing import is_loopback
+from palaver.base.storage.disk_threads import on_disk
+from palaver.base.storage.private_file import read_private, write_private
+from palaver.base.tasks import cancel_and_wait
+from palaver.cluster.links.identity_query import REPLACED, IdentityAnswer, IdentityQueries, TwinReplacement
+from palaver.cluster.links.port import NodeIncarnation
+from palaver.cluster.links.tcp import ClusterLinks
+from palaver.cluster.membership.bootstrap import Address
+from palaver.cluster.membership.manager import format_address
+from palaver.cluster.membership.member import ClusterMember, Vitals
+from palaver.cluster.membership.seed_filter import other_nodes
 from palaver.core import CoreError, StoppedError, events
 from palaver.core.join_status import SECRET_REFUSALS
 from palaver.errors import SettingsError
-from palaver.gossip.bootstrap import Address
-from palaver.gossip.manager import format_address
-from palaver.gossip.member import ClusterMember, Vitals
-from palaver.gossip.seed_filter import other_nodes
-from palaver.links.identity_query import REPLACED, IdentityAnswer, IdentityQueries, TwinReplacement
-from palaver.links.port import NodeIncarnation
-from palaver.links.tcp import ClusterLinks
-from palaver.net.outgoing import is_loopback
 from palaver.settings import ClusterSettings
 from palaver.settings.cluster_rules import parse_advertised
 from palaver.settings.workers import Worker
-from palaver.storage.disk_threads import on_disk
-from palaver.storage.private_file import read_private, write_private
-from palaver.tasks import cancel_and_wait
 from palaver.timeouts import timeout_after
 
 log = logging.getLogger(__name__)

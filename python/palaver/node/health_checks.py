@@ -7,7 +7,8 @@ import zlib
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, Final
 
-from palaver.links.identity_query import TwinReplacement
+from palaver.cluster.links.identity_query import TwinReplacement
+from palaver.cluster.rooms.wire import OLDEST_RELEASE
 from palaver.node.cluster_rooms import may_link
 from palaver.node.connection_checks import check_peer_connections, check_sfu_connections
 from palaver.node.expiry import find_expiries
@@ -18,7 +19,6 @@ from palaver.observe.load import Resource
 from palaver.records.record_kinds import kind_named
 from palaver.settings.addresses import redacted_source
 from palaver.settings.tls import certificate_expiry, format_time
-from palaver.sharing.wire import OLDEST_RELEASE
 from palaver.webhooks.callbacks import EVENT_CALLBACK
 
 if TYPE_CHECKING:

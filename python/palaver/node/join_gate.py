@@ -14,11 +14,11 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, Literal, NamedTuple
 
+from palaver.base.storage.disk_threads import on_disk
 from palaver.node.cluster_rooms import POLL_SECONDS, RoomRouterDriver
 from palaver.node.membership import Membership, machines_of
 from palaver.settings import Settings
 from palaver.settings.workers import Worker, machine_directory
-from palaver.storage.disk_threads import on_disk
 
 CONTACT_SECONDS: Final = 1.0
 """Time that a start waits for a sign that the node will join soon, in seconds."""

@@ -9,7 +9,7 @@ import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from palaver.net.cpu_usage import CpuQuotas, QuotaUsage, thread_runnable_seconds, usable_cores
+from palaver.base.net.cpu_usage import CpuQuotas, QuotaUsage, thread_runnable_seconds, usable_cores
 from palaver.node.overload import ReportedCause
 from palaver.observe.child_processes import CHILDREN, ChildUsage
 from palaver.observe.load import Resource, update_average
@@ -18,8 +18,8 @@ from palaver.recording.capacity import NodeUsage
 from palaver.signaling.plane import NodePressure
 
 if TYPE_CHECKING:
+    from palaver.cluster.rooms.roster import NodeRoster
     from palaver.node.parts import NodeParts
-    from palaver.sharing.roster import NodeRoster
 
 SAMPLE_SECONDS: Final = 1.0
 """Interval at which CPU times and the counters of the media engine are read, in seconds."""

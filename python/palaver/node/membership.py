@@ -9,21 +9,21 @@ from typing import TYPE_CHECKING, Protocol
 from msgspec.structs import replace
 
 from palaver.cluster import ClusterMember, Vitals
+from palaver.cluster.links.identity_query import TwinReplacement
+from palaver.cluster.links.nats.client import require_client
+from palaver.cluster.links.port import Links, LinkTrafficStats, NodeIncarnation
+from palaver.cluster.links.tickets import TicketGate
+from palaver.cluster.membership.credential_keeper import NodeCredentialManager
+from palaver.cluster.membership.identity import IdentityStore, workers_share_invitation
+from palaver.cluster.membership.invitation import Invitation
 from palaver.core import events
-from palaver.gossip.credential_keeper import NodeCredentialManager
-from palaver.gossip.identity import IdentityStore, workers_share_invitation
-from palaver.gossip.invitation import Invitation
-from palaver.links.identity_query import TwinReplacement
-from palaver.links.nats.client import require_client
-from palaver.links.port import Links, LinkTrafficStats, NodeIncarnation
-from palaver.links.tickets import TicketGate
 from palaver.node.gossip_membership import GossipMembership
 from palaver.settings import ClusterSettings, Settings
 from palaver.settings.addresses import ANY_ADDRESS, url_host
 from palaver.settings.workers import Worker, machine_directory
 
 if TYPE_CHECKING:
-    from palaver.links.nats.member import NatsMembership
+    from palaver.cluster.links.nats.member import NatsMembership
 
 
 class Membership(Protocol):
@@ -118,7 +118,7 @@ def create_membership(
         region = settings.node.region
         return GossipMembership(cluster, name=name, region=region, directory=directory, vitals=vitals, worker=worker)
     require_client("cluster", cluster)
-    from palaver.links.nats.member import NatsMembership
+    from palaver.cluster.links.nats.member import NatsMembership
 
     host = settings.gateway.host
     reached_at = cluster.advertise or ("" if host in ANY_ADDRESS else f"{url_host(host)}:0")
@@ -146,7 +146,7 @@ def host_of(address: str) -> str:
 
 
 def _over_nats(membership: Membership) -> NatsMembership:
-    from palaver.links.nats.member import NatsMembership
+    from palaver.cluster.links.nats.member import NatsMembership
 
     assert isinstance(membership, NatsMembership), "a membership uses either gossip or NATS"
     return membership

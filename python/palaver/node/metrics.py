@@ -10,6 +10,7 @@ from itertools import product
 from typing import TYPE_CHECKING, Any, Final, get_args
 
 from palaver.admin.relay_clients import Door
+from palaver.base.version import VERSION, build
 from palaver.cluster import ClusterMember
 from palaver.core import Status
 from palaver.core.events import Member
@@ -29,7 +30,6 @@ from palaver.settings import Settings
 from palaver.signaling.join_queue import JoinKind
 from palaver.signaling.plane import SignalingPlane
 from palaver.signaling.router import NATIVE_METHODS
-from palaver.version import VERSION, build
 
 if TYPE_CHECKING:
     from palaver.core._native import TurnStats

@@ -15,8 +15,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from palaver.admin import AdminApi
+from palaver.base.storage.disk_access import GIVE_UP_SECONDS, HANG_SECONDS, DiskTimeoutError
+from palaver.base.storage.disk_threads import DiskThreads
+from palaver.base.tasks import await_shielded, cancel_and_wait
+from palaver.base.ticks import TICK_SECONDS as TICK_SECONDS
+from palaver.base.ticks import next_tick
 from palaver.errors import StartError
-from palaver.ledger import SqliteBanStorage
 from palaver.node.cluster_rooms import hand_over_vote
 from palaver.node.cluster_size import warn_of_two_machines
 from palaver.node.engine_switch import EngineBuild
@@ -29,17 +33,13 @@ from palaver.node.shared_port import SharedPort
 from palaver.node.tick_pacer import SETTLING_SECONDS
 from palaver.node.voter import load_voter
 from palaver.node.wiring import NodeComponents, log_failure
+from palaver.records.ledger import SqliteBanStorage
 from palaver.settings import Settings, Worker
-from palaver.storage.disk_access import GIVE_UP_SECONDS, HANG_SECONDS, DiskTimeoutError
-from palaver.storage.disk_threads import DiskThreads
-from palaver.tasks import await_shielded, cancel_and_wait
-from palaver.ticks import TICK_SECONDS as TICK_SECONDS
-from palaver.ticks import next_tick
 from palaver.webhooks.callbacks import ApplicationCallbacks
 
 if TYPE_CHECKING:
+    from palaver.cluster.rooms.voting.voter_store import Voter
     from palaver.media import EmbeddedMediaNode
-    from palaver.sharing.voting.voter_store import Voter
 
 log = logging.getLogger(__name__)
 

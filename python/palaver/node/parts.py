@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Protocol
 from palaver.admin import AdminApi
 from palaver.doors import ProtocolAdapters
 from palaver.doors.relay import RelayDoors
-from palaver.ledger.writer import LedgerWriter
 from palaver.node.admin_nodes import LinkedClusterAdminClient
 from palaver.node.agents import AgentDispatcher
 from palaver.node.cluster_rooms import RoomRouterDriver
@@ -26,11 +25,12 @@ from palaver.observe import BackgroundSpanExporter, LoopLag
 from palaver.observe.load import LoadMeter
 from palaver.recording.finished_recordings import FinishedRecordings
 from palaver.recording.recorders import RecorderManager
+from palaver.records.ledger.writer import LedgerWriter
 from palaver.settings.workers import Worker
 from palaver.webhooks import WebhookService
 
 if TYPE_CHECKING:
-    from palaver.certificates.manager import CertificateManager
+    from palaver.gateway.certificates.manager import CertificateManager
     from palaver.media import EmbeddedMediaNode
 
 

@@ -9,11 +9,11 @@ import socket
 from collections.abc import Awaitable, Callable, Iterator
 from typing import Final
 
+from palaver.base.net.acceptor import BACKLOG
+from palaver.base.net.listening import explain_bind_error, listen, open_datagram_sockets
+from palaver.base.tasks import TaskSet, cancel_and_wait
 from palaver.errors import StartError
-from palaver.net.acceptor import BACKLOG
-from palaver.net.listening import explain_bind_error, listen, open_datagram_sockets
 from palaver.node.health import HealthIssue
-from palaver.tasks import TaskSet, cancel_and_wait
 
 log = logging.getLogger(__name__)
 

@@ -13,21 +13,21 @@ from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, Protocol
 
+from palaver.base.storage.disk_access import accesses_disk
+from palaver.base.storage.disk_threads import THREADS_PER_PATH, DiskThreads
+from palaver.cluster.membership.credential_keeper import RENEWAL_FILE
+from palaver.cluster.membership.identity import check_invitation
+from palaver.cluster.membership.invitation import MissingInvitation, read_invitation
 from palaver.errors import PalaverError, SettingsError
-from palaver.gossip.credential_keeper import RENEWAL_FILE
-from palaver.gossip.identity import check_invitation
-from palaver.gossip.invitation import MissingInvitation, read_invitation
 from palaver.observe.logs import configure as configure_logs
 from palaver.settings import Settings, Source, reloaded, remarks
 from palaver.settings.load import CREDENTIALS_VARIABLE, credentials
 from palaver.settings.workers import Worker, machine_directory
-from palaver.storage.disk_access import accesses_disk
-from palaver.storage.disk_threads import THREADS_PER_PATH, DiskThreads
 from palaver.timeouts import timeout_after
 
 if TYPE_CHECKING:
-    from palaver.certificates.manager import CertificateManager
     from palaver.gateway import ClientGateway
+    from palaver.gateway.certificates.manager import CertificateManager
     from palaver.http import KeySets, SidePortHttpServer
     from palaver.node.address_watcher import AddressWatcher
     from palaver.node.health import HealthReport

@@ -11,9 +11,10 @@ import msgspec
 
 from palaver.admin import HealthIssueView, NodeSetupReport, NodeView
 from palaver.admin.relay_clients import RelayClient
+from palaver.base.net.outgoing import public_proxy_variables
+from palaver.base.version import VERSION
 from palaver.cluster import ClusterMember, Vitals
 from palaver.doors.relay.socket import RelayContext
-from palaver.net.outgoing import public_proxy_variables
 from palaver.node.health import HealthReport
 from palaver.node.page_config import gateway_url
 from palaver.settings import Settings, remarks
@@ -21,7 +22,6 @@ from palaver.settings.addresses import local_address, redacted_source, redacted_
 from palaver.settings.describe import all_settings
 from palaver.settings.nats import redacted_servers
 from palaver.signaling.media import ice_servers
-from palaver.version import VERSION
 
 if TYPE_CHECKING:
     from palaver.node.parts import NodeParts

@@ -10,9 +10,9 @@ from __future__ import annotations
 import socket
 from collections.abc import Set
 
-from palaver.forks import parent_only
+from palaver.base.forks import parent_only
+from palaver.base.net.acceptor import BACKLOG
 from palaver.gateway import ClientGateway
-from palaver.net.acceptor import BACKLOG
 from palaver.settings import Worker
 
 

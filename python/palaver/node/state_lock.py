@@ -14,11 +14,11 @@ import socket
 from pathlib import Path
 from typing import Final
 
+from palaver.base.forks import parent_only
+from palaver.base.storage.disk_access import DiskAccess
+from palaver.base.storage.disk_threads import PolledFile
+from palaver.base.storage.file_owner import explain_file_error
 from palaver.errors import StartError
-from palaver.forks import parent_only
-from palaver.storage.disk_access import DiskAccess
-from palaver.storage.disk_threads import PolledFile
-from palaver.storage.file_owner import explain_file_error
 
 log = logging.getLogger(__name__)
 

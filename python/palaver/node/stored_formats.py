@@ -13,17 +13,17 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from palaver.base.storage.database import open_read_only
+from palaver.base.storage.disk_access import accesses_disk
+from palaver.base.storage.documents import check_document
+from palaver.base.storage.unreadable import NewerFormatError, check_version
+from palaver.cluster.membership.identity import CREDENTIALS_FILE
+from palaver.cluster.rooms.voters import LOG_VERSION
 from palaver.core import CoreError, StateStore, WriteAheadLog
-from palaver.gossip.identity import CREDENTIALS_FILE
-from palaver.ledger.sqlite import VERSION as RULINGS_VERSION
 from palaver.node.event_delivery import has_event_readers
 from palaver.node.voter import CONSENSUS_FILE
+from palaver.records.ledger.sqlite import VERSION as RULINGS_VERSION
 from palaver.settings import Settings
-from palaver.sharing.voters import LOG_VERSION
-from palaver.storage.database import open_read_only
-from palaver.storage.disk_access import accesses_disk
-from palaver.storage.documents import check_document
-from palaver.storage.unreadable import NewerFormatError, check_version
 from palaver.webhooks.journal import VERSION as JOURNAL_VERSION
 from palaver.webhooks.webhooks import JOURNAL_FILE
 

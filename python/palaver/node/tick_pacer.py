@@ -7,7 +7,7 @@ import math
 import time
 from typing import Final
 
-from palaver.ticks import TICK_SECONDS, seconds_until_tick
+from palaver.base.ticks import TICK_SECONDS, seconds_until_tick
 
 IDLE_TICK_SECONDS: Final = 0.25
 """Interval of the tick of a node without clients, in seconds. A longer gap between two checks would pass for a stall."""

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
-from palaver.links.admission import EXPIRED
-from palaver.links.tickets import Conflict
+from palaver.cluster.links.admission import EXPIRED
+from palaver.cluster.links.tickets import Conflict
 from palaver.node.expiry import TICKET_ADVICE
 from palaver.node.health import HealthIssue
 

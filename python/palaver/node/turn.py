@@ -1,4 +1,4 @@
-"""Connection between a node's parts and the package `palaver.turn`, which is imported once some node has a TURN server."""
+"""Connection between a node's parts and the package `palaver.media.turn`, which is imported once some node has a TURN server."""
 
 from __future__ import annotations
 
@@ -16,10 +16,10 @@ from palaver.settings.addresses import can_bind
 if TYPE_CHECKING:
     from palaver.core._native import TurnStats
     from palaver.media import EmbeddedMediaNode
+    from palaver.media.turn import ClusterNode, TurnService
     from palaver.node.cluster_rooms import RoomRouterDriver
     from palaver.node.membership import Membership
     from palaver.node.reload import ReloadableParts
-    from palaver.turn import ClusterNode, TurnService
 
 TICK_SECONDS: Final = 1.0
 """Interval at which the counters of the TURN server are read, in seconds."""
@@ -87,7 +87,7 @@ class TurnDriver:
 
     def _require_service(self) -> TurnService:
         if self._service is None:
-            from palaver.turn import TurnService
+            from palaver.media.turn import TurnService
 
             node = self._node
             self._service = TurnService(node.live, node.plane.sessions, node.gateway, store=node.plane.register)
@@ -132,7 +132,7 @@ class TurnDriver:
             service.update(self._list_members(), self._engine, public, is_draining=node.gateway.table.draining)
 
     def _list_members(self) -> list[ClusterNode]:
-        from palaver.turn import ClusterNode
+        from palaver.media.turn import ClusterNode
 
         rooms, cluster = self._rooms, self._node.cluster
         if rooms is None or cluster is None or not rooms.has_started:

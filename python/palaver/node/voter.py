@@ -15,20 +15,20 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
+from palaver.base.net.outgoing import is_loopback
+from palaver.base.storage.file_owner import explain_file_error
+from palaver.base.storage.unreadable import set_aside
 from palaver.cluster import ClusterMember
+from palaver.cluster.membership.identity import IdentityStore
+from palaver.cluster.rooms.voting.voter_store import RECORD_ROW, Voter, VoterRecord
 from palaver.core import CoreError
 from palaver.errors import StartError
-from palaver.gossip.identity import IdentityStore
 from palaver.native import HAS_CONSENSUS, RaftReplica
-from palaver.net.outgoing import is_loopback
 from palaver.node.gossip_membership import ADDRESSES_FILE
 from palaver.node.membership import Membership
 from palaver.node.voter_file import VoterFile, check_wal, create_file, read_rows
 from palaver.settings import ClusterSettings, Settings
 from palaver.settings.workers import Worker, machine_directory
-from palaver.sharing.voting.voter_store import RECORD_ROW, Voter, VoterRecord
-from palaver.storage.file_owner import explain_file_error
-from palaver.storage.unreadable import set_aside
 
 CONSENSUS_FILE: Final = "consensus.sqlite"
 """Name of the file with the node's record and log. It lies beside the node's key, so that both are deleted together."""

@@ -19,10 +19,10 @@ from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 from typing import BinaryIO, Final
 
-from palaver.sharing.voters import LOG_VERSION
-from palaver.sharing.voting.voter_store import RowChanges
-from palaver.storage.database import LOCKED_SECONDS, replacing_database
-from palaver.storage.unreadable import check_version
+from palaver.base.storage.database import LOCKED_SECONDS, replacing_database
+from palaver.base.storage.unreadable import check_version
+from palaver.cluster.rooms.voters import LOG_VERSION
+from palaver.cluster.rooms.voting.voter_store import RowChanges
 
 log = logging.getLogger(__name__)
 

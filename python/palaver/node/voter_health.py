@@ -10,9 +10,9 @@ from palaver.node.health import HealthIssue
 from palaver.node.ticket_health import find_conflicts
 
 if TYPE_CHECKING:
+    from palaver.cluster.rooms.router import RoomRouter
+    from palaver.cluster.rooms.voting.majority import Majority
     from palaver.node.parts import NodeParts
-    from palaver.sharing.router import RoomRouter
-    from palaver.sharing.voting.majority import Majority
 
 ADVICE: Final = {
     "disk": "free, repair or replace the disk of {names}",

@@ -18,6 +18,12 @@ from msgspec.structs import replace
 from palaver.admin import AdminApi
 from palaver.admin.open_rooms import OpenRoomLister
 from palaver.auth.tokens import mint_for_room
+from palaver.base.tasks import TaskSet
+from palaver.base.ticks import TICK_SECONDS
+from palaver.base.version import VERSION
+from palaver.cluster.membership.identity import node_name
+from palaver.cluster.rooms.names.relay import NameRelay
+from palaver.cluster.rooms.router import DeferredRoomRouter
 from palaver.doors import ProtocolAdapters
 from palaver.doors.relay import RelayAccess, RelayDoors
 from palaver.errors import StartError
@@ -25,12 +31,9 @@ from palaver.features.catalog import register_features
 from palaver.features.leases.feature import Leases
 from palaver.features.recording.feature import Recordings
 from palaver.gateway import ClientGateway
-from palaver.gossip.identity import node_name
 from palaver.http import KeySets, SidePortHttpServer
 from palaver.http.page_server import GatewayPages
 from palaver.http.side_port import PROBE_LAG_SECONDS
-from palaver.ledger import MemoryBanStorage, SqliteBanStorage
-from palaver.ledger.writer import LedgerWriter
 from palaver.node.address_watcher import AddressWatcher
 from palaver.node.admin import create_admin
 from palaver.node.admin_nodes import LinkedClusterAdminClient
@@ -64,24 +67,21 @@ from palaver.recording.finished_recordings import FinishedRecordings
 from palaver.recording.mixes import RecordingCluster
 from palaver.recording.recorders import RecorderManager, missing_packages
 from palaver.recording.upload_scheduler import why_no_upload
+from palaver.records.ledger import MemoryBanStorage, SqliteBanStorage
+from palaver.records.ledger.writer import LedgerWriter
 from palaver.rooms.session_manager import RandomBytePool
 from palaver.rooms.turns import TurnScheduler
 from palaver.settings import LiveSettings, Settings, Worker, rulings_file
 from palaver.settings.workers import machine_directory
-from palaver.sharing.names.relay import NameRelay
-from palaver.sharing.router import DeferredRoomRouter
 from palaver.signaling.media import T
 from palaver.signaling.plane import SignalingPlane
 from palaver.signaling.ports import MediaEventListener, MediaNode
-from palaver.tasks import TaskSet
-from palaver.ticks import TICK_SECONDS
 from palaver.timeouts import timeout_after
-from palaver.version import VERSION
 from palaver.webhooks.callbacks import ApplicationCallbacks
 from palaver.webhooks.join_authorizer import JoinAuthorizer
 
 if TYPE_CHECKING:
-    from palaver.certificates.manager import CertificateManager
+    from palaver.gateway.certificates.manager import CertificateManager
     from palaver.media import EmbeddedMediaNode
 
 log = logging.getLogger(__name__)
@@ -106,7 +106,7 @@ def _create_certificate_manager(
 ) -> CertificateManager | None:
     if not settings.acme.domain:
         return None
-    from palaver.certificates.manager import CertificateManager  # imports cryptography's X.509
+    from palaver.gateway.certificates.manager import CertificateManager  # imports cryptography's X.509
 
     return CertificateManager(settings, worker, gateway)
 

@@ -12,7 +12,7 @@ redirected to the other worker if gateway.worker_url is set. Otherwise it stays,
 
 A worker that loses its link with another, which has frozen or died, empties that worker's queue and serves the clients itself.
 The kernel gives each message to one reader, so no socket is served twice. Only the addressee reads an inbox, which carries
-announcements and the shared memory in which the links between workers continue (`links/link.py`).
+announcements and the shared memory in which the links between workers continue (`cluster/links/link.py`).
 """
 
 from __future__ import annotations
@@ -31,17 +31,17 @@ from typing import Final, Protocol
 import msgspec
 from msgspec import Struct
 
-from palaver.forks import parent_only
+from palaver.base.forks import parent_only
+from palaver.base.net.platform import RECEIVE_CLOSE_ON_EXEC
+from palaver.cluster.links.port import NodeIncarnation
+from palaver.cluster.links.tcp import ClusterLinks
+from palaver.cluster.rooms import wire
 from palaver.gateway import ClientGateway, WebSocketConnection
 from palaver.gateway.tls import TLS_STATE_FORMAT, TlsState
-from palaver.links.port import NodeIncarnation
-from palaver.links.tcp import ClusterLinks
-from palaver.net.platform import RECEIVE_CLOSE_ON_EXEC
 from palaver.node.shared_port import SharedPort
 from palaver.protocol.close_codes import CloseCode
 from palaver.settings import GatewaySettings, Worker
 from palaver.settings.workers import worker_url
-from palaver.sharing import wire
 from palaver.signaling.message_handler import SignalingMessageHandler
 from palaver.signaling.ports import Connection
 

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, NamedTuple, Protocol
 
-from palaver.net.cpu_usage import PROC
+from palaver.base.net.cpu_usage import PROC
 from palaver.observe.memory_usage import private_bytes
 
 BACKGROUND_NICENESS: Final = 5

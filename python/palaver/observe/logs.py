@@ -24,9 +24,9 @@ import structlog
 from structlog.contextvars import bound_contextvars
 from structlog.typing import Processor
 
+from palaver.base.text.printable import printable
 from palaver.observe.member_names import add_names
 from palaver.settings import LogSettings
-from palaver.text.printable import printable
 
 WRITE_BYTES: Final = 4096
 """Number of bytes that a pipe accepts without blocking when it is ready (pipe(7), PIPE_BUF). Sockets and terminals do as well."""

@@ -8,7 +8,7 @@ from itertools import starmap
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from palaver.net.cpu_usage import PROC, find_cgroups, read_stat
+from palaver.base.net.cpu_usage import PROC, find_cgroups, read_stat
 
 _PAGE_BYTES: Final = os.sysconf("SC_PAGE_SIZE")
 GROWTH: Final = 0.01

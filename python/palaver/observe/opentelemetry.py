@@ -12,11 +12,11 @@ import threading
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
+from palaver.base.version import VERSION
 from palaver.errors import StartError
 from palaver.observe.metric import Metric, counters
 from palaver.settings import TracingSettings
 from palaver.timeouts import timeout_after
-from palaver.version import VERSION
 
 if TYPE_CHECKING:
     from opentelemetry.sdk.trace import ReadableSpan

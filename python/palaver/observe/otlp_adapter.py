@@ -8,11 +8,11 @@ from typing import Any
 from requests import PreparedRequest, Response, Session
 from requests.adapters import HTTPAdapter
 
-from palaver.net.outgoing import explain_failure, proxy_for, split_credentials, through
+from palaver.base.net.outgoing import explain_failure, proxy_for, split_credentials, through
 
 
 class OtlpAdapter(HTTPAdapter):
-    """Adapter that makes `requests` follow the rules of `palaver.net.outgoing` and trust the system's certificate authorities.
+    """Adapter that makes `requests` follow the rules of `palaver.base.net.outgoing` and trust the system's authorities.
 
     By itself, `requests` sends loopback traffic through the proxy and ignores SSL_CERT_FILE.
     """

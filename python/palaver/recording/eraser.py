@@ -26,6 +26,8 @@ from urllib.parse import quote
 from msgspec.structs import replace
 
 from palaver.admin.recordings import RemainingObject
+from palaver.base.storage.disk_threads import on_disk
+from palaver.base.tasks import TaskSet, run_in_daemon_thread
 from palaver.protocol.mixes import IMAGE_SUFFIX, Mix, RecordingPart
 from palaver.protocol.object_store import S3Store, configured_store, store_problem
 from palaver.recording import part_folder, part_images, retention
@@ -35,8 +37,6 @@ from palaver.recording.upload_scheduler import why_no_upload
 from palaver.records.record_kinds import DELETED_RECORDING_KIND
 from palaver.records.replicated_store import ReplicatedEntryStore, VersionedEntry
 from palaver.settings import LiveSettings
-from palaver.storage.disk_threads import on_disk
-from palaver.tasks import TaskSet, run_in_daemon_thread
 from palaver.timeouts import timeout_after
 
 log = logging.getLogger(__name__)

@@ -21,11 +21,11 @@ from typing import Any
 import av
 from av.error import FFmpegError
 
+from palaver.base.storage.media_files import create_private_file, open_private
 from palaver.observe.child_processes import CHILDREN, lower_priority
 from palaver.protocol.mixes import RESERVED_BYTES
 from palaver.recording.media_file import OPTIONS
 from palaver.recording.recording_folder import INDEX, read_index
-from palaver.storage.media_files import create_private_file, open_private
 
 
 async def start_repair(folders: Sequence[Path]) -> asyncio.subprocess.Process:

@@ -20,6 +20,7 @@ import msgspec
 from palaver.admin import recordings as api
 from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.requests import AdminRequest, decode_response
+from palaver.base.storage.disk_threads import read_disk
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.mixes import Mix
 from palaver.protocol.object_store import S3Store
@@ -30,7 +31,6 @@ from palaver.recording.mixes import MixManager, PartReport
 from palaver.recording.recording_result import reopened_status
 from palaver.records.invitations import Invitations, invitation_of
 from palaver.rooms.rights import RANK, Claims, is_moderator
-from palaver.storage.disk_threads import read_disk
 
 DELETE_SECONDS: Final = 6.0
 """Time after which a deletion is answered although a store is still busy, in seconds. The admin clients wait for 10 s."""

@@ -17,7 +17,7 @@ from typing import Any, Final
 import av
 from av import Packet
 
-from palaver.storage.media_files import open_private
+from palaver.base.storage.media_files import open_private
 
 SUFFIXES: Final = {"": ".webm", "VP8": ".webm", "VP9": ".webm", "AV1": ".webm", "H264": ".mkv"}
 """File suffixes by video codec; empty: audio only."""

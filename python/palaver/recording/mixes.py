@@ -33,6 +33,9 @@ from msgspec import Struct
 from palaver.admin import AdminResponse
 from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.requests import AdminRequest, decode_response
+from palaver.base.storage.disk_threads import on_disk, read_disk
+from palaver.base.tasks import TaskSet, cancel_and_wait, run_in_daemon_thread, run_independently
+from palaver.base.ticks import next_tick
 from palaver.features.recording.state import RecordingState, requested_id
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.mixes import Mix, RecordingPart
@@ -48,9 +51,6 @@ from palaver.rooms.observer import RoomChangeEvent
 from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings
-from palaver.storage.disk_threads import on_disk, read_disk
-from palaver.tasks import TaskSet, cancel_and_wait, run_in_daemon_thread, run_independently
-from palaver.ticks import next_tick
 
 log = logging.getLogger(__name__)
 

@@ -15,14 +15,14 @@ from typing import IO, Any, Final
 
 import msgspec
 
-from palaver.forks import parent_only
+from palaver.base.forks import parent_only
+from palaver.base.storage.documents import check_document, with_version
+from palaver.base.storage.files import write_atomically
+from palaver.base.storage.media_files import create_private_folder, open_private
+from palaver.base.storage.unreadable import NewerFormatError, set_aside_if_damaged
 from palaver.protocol.mixes import LOCK_FILE, Mix, RecordingPart
 from palaver.protocol.object_store import S3Store
 from palaver.recording.lifecycle import PartFiles
-from palaver.storage.documents import check_document, with_version
-from palaver.storage.files import write_atomically
-from palaver.storage.media_files import create_private_folder, open_private
-from palaver.storage.unreadable import NewerFormatError, set_aside_if_damaged
 
 log = logging.getLogger(__name__)
 

@@ -15,10 +15,10 @@ from typing import Final
 
 import msgspec
 
+from palaver.base.storage.files import write_atomically
+from palaver.base.storage.media_files import create_private_file, create_private_folder
 from palaver.protocol.mixes import IMAGE_SUFFIX, Mix, RecordingPart
 from palaver.recording.lifecycle import StepFailed
-from palaver.storage.files import write_atomically
-from palaver.storage.media_files import create_private_file, create_private_folder
 
 IMAGES_FOLDER: Final = ".images"
 DIGESTS_FILE: Final = ".images.json"

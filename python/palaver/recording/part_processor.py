@@ -20,6 +20,8 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
+from palaver.base.storage.disk_threads import on_disk
+from palaver.base.tasks import run_in_daemon_thread
 from palaver.observe.child_processes import CHILDREN
 from palaver.protocol.mixes import (
     IMAGE_SUFFIX,
@@ -38,8 +40,6 @@ from palaver.recording.recording_result import MAX_MISSING, NEVER_BEGAN, part_sp
 from palaver.recording.upload import UploadJob, UploadResult, read_progress
 from palaver.recording.upload_scheduler import UPLOAD_WAITS, UploadScheduler
 from palaver.settings import LiveSettings
-from palaver.storage.disk_threads import on_disk
-from palaver.tasks import run_in_daemon_thread
 
 MAX_MIXERS: Final = 2
 """Maximum number of mixer processes of a node. With two, a long recording does not hold up all short ones."""

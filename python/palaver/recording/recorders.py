@@ -36,6 +36,11 @@ from typing import IO, Final
 from palaver.admin import AdminResponse
 from palaver.admin.requests import AdminRequest
 from palaver.auth.tokens import mint_for_room
+from palaver.base.storage.disk_access import DiskTimeoutError
+from palaver.base.storage.disk_threads import on_disk
+from palaver.base.storage.media_files import create_private_folder
+from palaver.base.tasks import cancel_and_wait, run_in_daemon_thread, run_independently
+from palaver.base.ticks import next_tick
 from palaver.features.recording.state import RecordingState, recorders_of, requested_id
 from palaver.gateway import ClientGateway
 from palaver.observe.child_processes import CHILDREN
@@ -49,11 +54,6 @@ from palaver.rooms.participant import Participant
 from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings, RecordingSettings
-from palaver.storage.disk_access import DiskTimeoutError
-from palaver.storage.disk_threads import on_disk
-from palaver.storage.media_files import create_private_folder
-from palaver.tasks import cancel_and_wait, run_in_daemon_thread, run_independently
-from palaver.ticks import next_tick
 from palaver.timeouts import timeout_after
 
 log = logging.getLogger(__name__)

@@ -19,14 +19,14 @@ from typing import Final
 import msgspec
 from msgspec import Struct
 
+from palaver.base.storage.documents import with_version
+from palaver.base.storage.media_files import create_private_file, create_private_folder, open_private
+from palaver.base.storage.unreadable import set_aside
+from palaver.base.text.file_names import replace_unsafe, shorten
 from palaver.client.recording import RecordingError
 from palaver.protocol.mixes import RESERVED_BYTES
 from palaver.recording.media_file import MediaFile
 from palaver.recording.part_folder import check_format, open_lock
-from palaver.storage.documents import with_version
-from palaver.storage.media_files import create_private_file, create_private_folder, open_private
-from palaver.storage.unreadable import set_aside
-from palaver.text.file_names import replace_unsafe, shorten
 
 INDEX: Final = "recording.json"
 SCENES: Final = "scenes.jsonl"

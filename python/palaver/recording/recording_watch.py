@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from copy import copy
 from typing import Final
 
+from palaver.base.tasks import cancel_and_wait
 from palaver.features.recording.state import RecordingState, recorders_of, requested_id
 from palaver.protocol.events import RecordingProblem
 from palaver.protocol.mixes import Mix
@@ -19,7 +20,6 @@ from palaver.recording.upload_scheduler import STORE_FAILS, UploadScheduler
 from palaver.rooms.observer import RoomChangeEvent
 from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
-from palaver.tasks import cancel_and_wait
 
 log = logging.getLogger(__name__)
 

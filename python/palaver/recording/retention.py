@@ -9,6 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from palaver.base.storage.media_files import is_private, make_private
 from palaver.protocol.mixes import LOCK_FILE, Mix, RecordingPart, default_file, format_of
 from palaver.recording import part_folder, part_images
 from palaver.recording.lifecycle import (
@@ -22,7 +23,6 @@ from palaver.recording.lifecycle import (
 )
 from palaver.recording.upload import PROGRESS_FILE
 from palaver.settings import RecordingSettings
-from palaver.storage.media_files import is_private, make_private
 
 log = logging.getLogger(__name__)
 

@@ -17,6 +17,7 @@ from typing import Any, Final, cast
 from aiortc.mediastreams import MediaStreamError
 from av import Packet
 
+from palaver.base.tasks import TaskSet, cancel_and_wait
 from palaver.client.client import Client
 from palaver.client.errors import ClientError, ConnectionLost, MediaEnded, RequestRefused, SessionLost
 from palaver.client.peer_calls import TRANSPORT
@@ -34,7 +35,6 @@ from palaver.recording.part_folder import FOLDER_GONE
 from palaver.recording.recording_folder import LiveStream, RecordingFolder
 from palaver.recording.stream_recorder import StreamRecorder, packet_seconds
 from palaver.rtc.audio_reorder_buffer import AudioReorderBuffer, reorder_buffer_of
-from palaver.tasks import TaskSet, cancel_and_wait
 from palaver.timeouts import timeout_after
 
 Report = Callable[[str, Mapping[str, Any]], None]

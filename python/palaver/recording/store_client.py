@@ -1,4 +1,4 @@
-"""Client of botocore that follows the rules of `palaver.net.outgoing`. Requires the extra `palaver-rtc[s3]`."""
+"""Client of botocore that follows the rules of `palaver.base.net.outgoing`. Requires the extra `palaver-rtc[s3]`."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from botocore.config import Config
 from botocore.exceptions import HTTPClientError
 from botocore.session import Session
 
-from palaver.net.outgoing import Proxy, explain_failure, proxy_for
+from palaver.base.net.outgoing import Proxy, explain_failure, proxy_for
 from palaver.protocol.object_store import S3Store
 
 CONNECT_SECONDS: Final = 5.0

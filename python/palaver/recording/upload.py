@@ -22,12 +22,12 @@ from urllib.parse import unquote, urlsplit
 import msgspec
 from msgspec import Struct
 
+from palaver.base.storage.files import write_atomically
+from palaver.base.storage.media_files import open_private
+from palaver.base.storage.unreadable import set_aside_if_damaged
 from palaver.protocol.mixes import IMAGE_SUFFIX, RecordedObject
 from palaver.protocol.object_store import S3Store
 from palaver.recording import store_errors
-from palaver.storage.files import write_atomically
-from palaver.storage.media_files import open_private
-from palaver.storage.unreadable import set_aside_if_damaged
 
 PROGRESS_FILE: Final = ".upload.json"
 """File with an entry for each upload that has begun. The entries continue an upload, and identify its object for a deletion."""

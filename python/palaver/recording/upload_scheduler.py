@@ -16,10 +16,10 @@ from typing import Final, TypeVar
 
 from msgspec import Struct, field
 
+from palaver.base.storage.disk_threads import on_disk
 from palaver.protocol.object_store import S3Store, configured_store, store_problem
 from palaver.recording.upload import UploadJob, UploadResult
 from palaver.settings import LiveSettings
-from palaver.storage.disk_threads import on_disk
 from palaver.timeouts import timeout_after
 
 MAX_UPLOADERS: Final = 4

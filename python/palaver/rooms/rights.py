@@ -14,6 +14,7 @@ import msgspec
 from msgspec import Meta, Struct
 from msgspec.structs import replace
 
+from palaver.base.text.file_names import replace_unsafe, shorten
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.joins import JoinGrants
 from palaver.protocol.text import in_nfc
@@ -21,7 +22,6 @@ from palaver.protocol.types import LIVEKIT_KIND, LIVEKIT_KIND_DETAILS, MAX_ATTRI
 from palaver.protocol.webhooks import SOURCES as WEBHOOK_SOURCES
 from palaver.protocol.webhooks import EventName, TrackSource, WebhookMute
 from palaver.rooms.reserved import REGISTRY, check_not_reserved
-from palaver.text.file_names import replace_unsafe, shorten
 
 SOURCES: Final[tuple[Source, ...]] = get_args(Source)
 OWNER_ENABLED_SOURCES: Final = frozenset({"microphone", "camera"})

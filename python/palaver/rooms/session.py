@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final, Literal, Protocol, TypeVar
 import msgspec
 from msgspec import Struct
 
-from palaver.construction import part_of_node
+from palaver.base.construction import part_of_node
 from palaver.native import EventLogTail, RoomEventListener
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.codec import BINARY, JSON, MSGPACK, TEXT, Codec, codec_of, data_frame

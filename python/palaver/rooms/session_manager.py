@@ -15,7 +15,7 @@ from zlib import crc32
 from msgspec import Struct
 from msgspec.structs import replace
 
-from palaver.construction import part_of_node
+from palaver.base.construction import part_of_node
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.types import LIVEKIT_METADATA, CallKind, Role

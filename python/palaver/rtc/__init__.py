@@ -4,6 +4,12 @@ All other packages must create their peer connections here. Importing this packa
 tens of megabytes, so import it only where a peer connection is needed.
 """
 
+from palaver.protocol.sdp.agreement import MediaEngineSection, NegotiatedSections
+from palaver.protocol.sdp.answer import complete_answer, reject_all
+from palaver.protocol.sdp.codecs import Codec
+from palaver.protocol.sdp.description import Description, Section
+from palaver.protocol.sdp.offer import NoUsableMedia, Offer
+from palaver.protocol.sdp.text import SdpError
 from palaver.rtc.addresses import addresses_with_loopback
 from palaver.rtc.connection import (
     CODECS,
@@ -18,12 +24,6 @@ from palaver.rtc.connection import (
 )
 from palaver.rtc.fanout import FanOut, SenderTrack
 from palaver.rtc.timeline import MediaTimeline
-from palaver.sdp.agreement import MediaEngineSection, NegotiatedSections
-from palaver.sdp.answer import complete_answer, reject_all
-from palaver.sdp.codecs import Codec
-from palaver.sdp.description import Description, Section
-from palaver.sdp.offer import NoUsableMedia, Offer
-from palaver.sdp.text import SdpError
 
 __all__ = [
     "CODECS",

@@ -27,12 +27,12 @@ from aiortc import (
 from aiortc.sdp import candidate_from_sdp
 from msgspec import Struct
 
+from palaver.protocol.sdp.codecs import Codec
+from palaver.protocol.sdp.description import Description
 from palaver.rtc import workarounds as workarounds  # imported to patch aiortc
 from palaver.rtc.addresses import gather_on
 from palaver.rtc.encoded import keep_encoded, with_encoded_only_codecs
 from palaver.rtc.further_offer import Formats, correct_offer
-from palaver.sdp.codecs import Codec
-from palaver.sdp.description import Description
 from palaver.settings.addresses import can_bind
 from palaver.timeouts import timeout_after
 

@@ -39,8 +39,8 @@ from aiortc.rtp import AnyRtcpPacket, RtcpByePacket, RtcpPsfbPacket, RtpPacket
 from av import AudioFrame
 from av.frame import Frame
 
+from palaver.base.forks import parent_only
 from palaver.errors import StartError
-from palaver.forks import parent_only
 from palaver.rtc.audio_reorder_buffer import AudioReorderBuffer
 from palaver.rtc.bandwidth import BandwidthEstimator
 from palaver.rtc.encoded import NegotiableCodecs, NegotiableExtensions, PassthroughCodec, PassthroughDecoder, depayload

@@ -11,11 +11,11 @@ Secrets are those of `[auth.keys]` by key id; a final line break is ignored. In 
 
 from typing import TYPE_CHECKING
 
+from palaver.base.lazy_imports import lazy_getattr
+from palaver.base.token_issuing import ANY_ROOM, TokenOptions
 from palaver.errors import PalaverError
-from palaver.lazy_imports import lazy_getattr
 from palaver.server.errors import AdminError, AdminUnreachable, BadSignature, PartialListWarning, TokenWarning
 from palaver.server.tokens import LEEWAY_SECONDS, make_token, read_question, read_token, read_webhook, sign_webhook
-from palaver.token_issuing import ANY_ROOM, TokenOptions
 
 if TYPE_CHECKING:
     from palaver.server.admin import Admin

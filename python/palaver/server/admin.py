@@ -7,11 +7,11 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Unpack, cast
 from urllib.parse import urlencode
 
+from palaver.base.text.shared_secrets import normalize_secret
+from palaver.base.token_issuing import encode_json, id_to_text
 from palaver.server.encoding import decode_response, peer_path, room_path, to_fields, to_query, to_segment
 from palaver.server.errors import AdminUnreachable, PartialListWarning
 from palaver.server.transport import Transport, side_port
-from palaver.text.shared_secrets import normalize_secret
-from palaver.token_issuing import encode_json, id_to_text
 
 if TYPE_CHECKING:
     from uuid import UUID

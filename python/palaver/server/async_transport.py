@@ -11,7 +11,7 @@ from typing import Any, Final
 from urllib.error import URLError
 from urllib.parse import SplitResult
 
-from palaver.net.outgoing import Proxy, RequestFailed, default_trust, explain_failure, port_of, proxy_for, through
+from palaver.base.net.outgoing import Proxy, RequestFailed, default_trust, explain_failure, port_of, proxy_for, through
 from palaver.server.transport import MAX_REQUESTS, PROXY_STATUSES, as_os_error, redirect_target, split_url
 from palaver.timeouts import timeout_after
 

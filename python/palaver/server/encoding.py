@@ -10,9 +10,9 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import quote
 
+from palaver.base.text.surrogates import replace_surrogates
+from palaver.base.token_issuing import id_to_text
 from palaver.server.errors import AdminError
-from palaver.text.surrogates import replace_surrogates
-from palaver.token_issuing import id_to_text
 
 if TYPE_CHECKING:
     from uuid import UUID

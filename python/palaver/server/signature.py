@@ -6,7 +6,7 @@ import base64
 import hashlib
 from typing import Final
 
-from palaver.token_issuing import encode_token
+from palaver.base.token_issuing import encode_token
 
 LIFE_SECONDS: Final = 300
 """Time for which a webhook's signature is valid before and after its creation, in seconds. Allows for clock skew."""

@@ -11,11 +11,11 @@ from collections.abc import Mapping
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Final, Unpack, cast
 
+from palaver.base.text.shared_secrets import secret_variants
+from palaver.base.token_issuing import ANY_ROOM, RoomScope, TokenOptions, find_mistakes, id_to_text, issue_token, sign
 from palaver.server.errors import BadSignature
 from palaver.server.signature import hash_body, signature_headers
 from palaver.server.signature import sign as sign_body
-from palaver.text.shared_secrets import secret_variants
-from palaver.token_issuing import ANY_ROOM, RoomScope, TokenOptions, find_mistakes, id_to_text, issue_token, sign
 
 if TYPE_CHECKING:
     from uuid import UUID

@@ -12,7 +12,7 @@ from urllib.error import HTTPError
 from urllib.parse import SplitResult, urljoin, urlsplit
 from urllib.request import BaseHandler, HTTPRedirectHandler, HTTPSHandler, ProxyHandler, Request, build_opener
 
-from palaver.net.outgoing import Proxy, RequestFailed, default_trust, explain_failure, port_of, proxy_for, through
+from palaver.base.net.outgoing import Proxy, RequestFailed, default_trust, explain_failure, port_of, proxy_for, through
 
 PROXY_STATUSES: Final = (407, 502)
 """HTTP statuses with which proxies report that a request has not reached its server."""

@@ -11,9 +11,9 @@ from functools import lru_cache
 from typing import Final, NamedTuple
 from urllib.parse import urlsplit
 
+from palaver.base.net.host_and_port import ANY_ADDRESS as ANY_ADDRESS
+from palaver.base.net.host_and_port import url_host as url_host
 from palaver.errors import StartError
-from palaver.net.host_and_port import ANY_ADDRESS as ANY_ADDRESS
-from palaver.net.host_and_port import url_host as url_host
 
 
 class InvalidSetting(NamedTuple):

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from typing import Final
 from unicodedata import category
 
-from palaver.net.host_and_port import parse_seed as parse_seed
+from palaver.base.net.host_and_port import parse_seed as parse_seed
 from palaver.settings.addresses import InvalidSetting, invalid_value, is_address
 from palaver.settings.groups import ClusterSettings, Settings
 from palaver.settings.keys import MIN_SECRET_BYTES, normalize_secret, public_key_error

@@ -13,8 +13,8 @@ from urllib.parse import urlsplit
 
 from msgspec.structs import replace
 
+from palaver.base.net.listening import open_listener
 from palaver.errors import SettingsError, StartError
-from palaver.net.listening import open_listener
 from palaver.settings.addresses import ANY_ADDRESS, LOCAL_HOSTS, LOOPBACK, host_addresses, lan_address, url_host
 from palaver.settings.groups import (
     AuthSettings,

@@ -72,9 +72,9 @@ def secret_paths(settings: Settings, given: Container[str]) -> list[str]:
 
 def read_or_create_secret(file: Path) -> str:
     """Return a stored secret, and create it first if necessary. Concurrent processes get the same secret."""
-    from palaver.storage.file_owner import explain_file_error
-    from palaver.storage.files import create_directory
-    from palaver.storage.private_file import lock_directory, write_private
+    from palaver.base.storage.file_owner import explain_file_error
+    from palaver.base.storage.files import create_directory
+    from palaver.base.storage.private_file import lock_directory, write_private
 
     if (secret := _read_stored(file)) is not None:
         return secret
@@ -112,7 +112,7 @@ def _generate_secret() -> str:
 
 
 def _read_stored(file: Path) -> str | None:
-    from palaver.storage.private_file import read_private
+    from palaver.base.storage.private_file import read_private
 
     if (content := read_private(file)) is None:
         return None

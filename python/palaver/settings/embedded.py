@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias
 import msgspec
 from msgspec.structs import replace
 
+from palaver.base.net.outgoing import is_loopback
 from palaver.errors import SettingsError
-from palaver.net.outgoing import is_loopback
 from palaver.settings.addresses import LOOPBACK
 from palaver.settings.describe import all_settings
 from palaver.settings.dev import LOCAL_PAGES

@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 
 from msgspec import Meta, Struct, field
 
-from palaver.net.host_and_port import DEFAULT_PORT as DEFAULT_PORT
+from palaver.base.net.host_and_port import DEFAULT_PORT as DEFAULT_PORT
 
 SECRET: Final = Meta(extra={"secret": True})
 """Annotation for a setting whose value must never be printed."""

@@ -14,17 +14,17 @@ from pathlib import Path
 from string import Template
 from typing import TYPE_CHECKING, Final
 
+from palaver.base.forks import parent_only
+from palaver.base.storage.disk_access import accesses_disk
+from palaver.base.text.shared_secrets import MIN_SECRET_BYTES as MIN_SECRET_BYTES
+from palaver.base.text.shared_secrets import normalize_secret as normalize_secret
+from palaver.base.text.shared_secrets import secret_variants
+from palaver.base.text.text_files import MAX_FILE_BYTES as MAX_FILE_BYTES
+from palaver.base.text.text_files import TextFileError as TextFileError
+from palaver.base.text.text_files import decode as decode
+from palaver.base.text.text_files import read_text as read_text
 from palaver.errors import SettingsError
-from palaver.forks import parent_only
 from palaver.settings.groups import Settings
-from palaver.storage.disk_access import accesses_disk
-from palaver.text.shared_secrets import MIN_SECRET_BYTES as MIN_SECRET_BYTES
-from palaver.text.shared_secrets import normalize_secret as normalize_secret
-from palaver.text.shared_secrets import secret_variants
-from palaver.text.text_files import MAX_FILE_BYTES as MAX_FILE_BYTES
-from palaver.text.text_files import TextFileError as TextFileError
-from palaver.text.text_files import decode as decode
-from palaver.text.text_files import read_text as read_text
 
 if TYPE_CHECKING:
     from cryptography.hazmat.primitives.asymmetric.types import PublicKeyTypes
@@ -201,7 +201,7 @@ def _can_sign(key: bytes) -> bool:
 
 DEV_KEY_ID = "devkey"
 CREDENTIALS: Final = Path("cluster/credentials")
-"""File with the credentials from an invitation, relative to the state directory (palaver.gossip.identity)."""
+"""File with the credentials from an invitation, relative to the state directory (palaver.cluster.membership.identity)."""
 
 
 def state_dir(flag: str | Path | None = None, *, environ: Mapping[str, str], settings: Settings | None = None) -> Path:

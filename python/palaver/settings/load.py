@@ -16,6 +16,7 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
+from palaver.base.storage.disk_access import accesses_disk
 from palaver.errors import SettingsError
 from palaver.settings.addresses import without_userinfo
 from palaver.settings.cluster_host import find_host
@@ -34,7 +35,6 @@ from palaver.settings.keys import TextFileError, normalize_secret, read_text, st
 from palaver.settings.remarks import TURN_SECRET
 from palaver.settings.rules import broken_rules
 from palaver.settings.workers import auto_workers, is_auto
-from palaver.storage.disk_access import accesses_disk
 
 _LIST_SEPARATOR: Final = re.compile(r"[,\n]")
 """Separators of list entries in a text value. YAML's `|` results in line breaks."""
@@ -342,7 +342,7 @@ class _SettingsReader:
                 self._add_problem(where, None, f"unknown setting {path}{_suggestion(path, self._settings)}")
             return
         if entry:
-            # Quotes around a PEM text are removed. Those of a secret may belong to it (palaver.text.shared_secrets).
+            # Quotes around a PEM text are removed. Those of a secret may belong to it (palaver.base.text.shared_secrets).
             value = normalize_secret(value) if isinstance(value, str) and "-----BEGIN " in value else value
             value = {**self.values[group][name], entry: value}
         elif isinstance(value, str):

@@ -9,8 +9,8 @@ from contextlib import suppress
 from typing import Final
 from urllib.parse import urlsplit
 
+from palaver.base.net.outgoing import is_loopback, proxy_warnings
 from palaver.errors import SettingsError
-from palaver.net.outgoing import is_loopback, proxy_warnings
 from palaver.settings.addresses import is_blocked_by_firefox, is_private
 from palaver.settings.cluster_rules import parse_advertised
 from palaver.settings.describe import all_secrets

@@ -14,10 +14,10 @@ from ipaddress import ip_address
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, Final
 
+from palaver.base.storage.disk_access import DiskAccess, accesses_disk
+from palaver.base.storage.private_file import write_private
 from palaver.errors import SettingsError
 from palaver.settings.addresses import InvalidSetting
-from palaver.storage.disk_access import DiskAccess, accesses_disk
-from palaver.storage.private_file import write_private
 
 if TYPE_CHECKING:
     import ssl

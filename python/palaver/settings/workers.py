@@ -11,9 +11,9 @@ from typing import Annotated, Final
 from msgspec import Meta, Struct
 from msgspec.structs import replace
 
-from palaver.net.cpu_usage import available_cores
-from palaver.net.host_and_port import parse_seed
-from palaver.net.platform import IS_LINUX
+from palaver.base.net.cpu_usage import available_cores
+from palaver.base.net.host_and_port import parse_seed
+from palaver.base.net.platform import IS_LINUX
 from palaver.settings.addresses import InvalidSetting, invalid_value, url_host
 from palaver.settings.cluster_rules import parse_advertised
 from palaver.settings.groups import MAX_WORKERS, ClusterSettings, GatewaySettings, Settings

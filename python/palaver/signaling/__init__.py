@@ -6,7 +6,7 @@ docs/building-on.md lists the members that programs can rely on.
 
 from typing import TYPE_CHECKING
 
-from palaver.lazy_imports import lazy_getattr
+from palaver.base.lazy_imports import lazy_getattr
 
 if TYPE_CHECKING:
     from palaver.rooms.session import SignalingSession

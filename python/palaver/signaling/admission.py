@@ -12,7 +12,7 @@ from typing import Final, Literal, NoReturn, get_args
 import msgspec
 from msgspec import Struct
 
-from palaver.construction import part_of_node
+from palaver.base.construction import part_of_node
 from palaver.native import RateLimit
 from palaver.observe.logs import remove_secrets
 from palaver.protocol.close_codes import CloseCode

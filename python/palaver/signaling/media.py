@@ -15,7 +15,7 @@ from functools import lru_cache, partial
 from itertools import chain, islice
 from typing import Any, Final, Protocol, TypeVar
 
-from palaver.construction import part_of_node
+from palaver.base.construction import part_of_node
 from palaver.native import first_bad_sdp_line
 from palaver.protocol.errors import ExceededLimit, NodeBusyError, ProtocolError, optional_data
 from palaver.protocol.events import ConsumerLayers
@@ -537,8 +537,8 @@ class MediaNegotiator:
     def check(self, sdp: str, *, for_peer: bool = True, transport: str = "") -> None:
         """Validate an SDP. Raise ProtocolError too_large or bad_sdp.
 
-        Media nodes accept blanks at line ends and blank lines at the end (sdp/text.py). A browser rejects such SDP without the
-        sender's knowledge, so SDP that goes to a peer (`for_peer`) is checked strictly.
+        Media nodes accept blanks at line ends and blank lines at the end (protocol/sdp/text.py). A browser rejects such SDP
+        without the sender's knowledge, so SDP that goes to a peer (`for_peer`) is checked strictly.
         """
         max_bytes = self.settings.limits.sdp_bytes
         if not for_peer:

@@ -14,7 +14,7 @@ from typing import Any, Final, cast
 import msgspec
 from msgspec import UNSET, Raw, Struct
 
-from palaver.construction import part_of_node
+from palaver.base.construction import part_of_node
 from palaver.observe import Histogram
 from palaver.observe.histogram import JOIN_SECONDS
 from palaver.observe.logs import trace_context

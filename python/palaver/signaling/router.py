@@ -10,7 +10,7 @@ from typing import Any, Final, Protocol
 import msgspec
 from msgspec import UNSET, Raw, Struct
 
-from palaver.construction import part_of_node
+from palaver.base.construction import part_of_node
 from palaver.native import FastPath, FastPathContext
 from palaver.observe import Histogram
 from palaver.observe.histogram import REQUEST_SECONDS

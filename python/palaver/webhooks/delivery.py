@@ -11,10 +11,10 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import ClassVar, Final
 
+from palaver.base.tasks import TaskSet, cancel_and_wait
 from palaver.errors import PalaverError
 from palaver.protocol.errors import ProtocolError
 from palaver.settings import WebhookSettings
-from palaver.tasks import TaskSet, cancel_and_wait
 from palaver.timeouts import timeout_after
 from palaver.webhooks.schedule import DeliveryQueue, RoomState
 

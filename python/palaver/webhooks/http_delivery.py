@@ -10,11 +10,11 @@ from email.utils import parsedate_to_datetime
 from http import HTTPStatus
 from typing import Final
 
-from palaver.net.http_client import HttpClient
-from palaver.net.outgoing import RequestFailed
+from palaver.base.net.http_client import HttpClient
+from palaver.base.net.outgoing import RequestFailed
+from palaver.base.text.shared_secrets import secret_variants
 from palaver.server.signature import sign, signature_headers
 from palaver.settings import WebhookSettings
-from palaver.text.shared_secrets import secret_variants
 from palaver.webhooks.delivery import (
     ERROR_ATTEMPTS,
     MAX_CONCURRENT_REQUESTS,

@@ -11,16 +11,16 @@ from typing import Final
 
 import msgspec
 
+from palaver.base.net.http_client import HttpClient, HttpResponse
+from palaver.base.net.outgoing import RequestFailed
+from palaver.base.text.shared_secrets import secret_variants
 from palaver.errors import SettingsError
-from palaver.net.http_client import HttpClient, HttpResponse
-from palaver.net.outgoing import RequestFailed
 from palaver.protocol.codec import JSON
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.joins import JoinAuthorizationRequest, JoinAuthorizationResponse
 from palaver.server.signature import sign, signature_headers
 from palaver.settings import AuthSettings
 from palaver.settings.groups import receiver_names
-from palaver.text.shared_secrets import secret_variants
 from palaver.webhooks.callbacks import JOIN_CALLBACK, Callback, CallbackFailed, run_callback
 
 log = logging.getLogger(__name__)

@@ -18,10 +18,10 @@ from typing import Final
 
 import msgspec
 
+from palaver.base.storage.database import closing_on_error, open_database
+from palaver.base.storage.file_owner import explain_file_error
 from palaver.errors import StartError
 from palaver.rooms.observer import RoomIncarnation
-from palaver.storage.database import closing_on_error, open_database
-from palaver.storage.file_owner import explain_file_error
 from palaver.webhooks.event_encoder import NO_ROOM_PREFIX, JournalRecord, order_key_of
 
 log = logging.getLogger(__name__)

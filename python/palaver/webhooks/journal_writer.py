@@ -10,8 +10,8 @@ from contextlib import closing
 from itertools import islice
 from typing import Final, TypeVar
 
-from palaver.storage.disk_access import AnyPath
-from palaver.storage.disk_threads import DiskThreads
+from palaver.base.storage.disk_access import AnyPath
+from palaver.base.storage.disk_threads import DiskThreads
 from palaver.webhooks.event_encoder import JournalRecord
 from palaver.webhooks.journal import DeliveredEvent, Journal
 

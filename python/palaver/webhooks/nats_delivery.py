@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 from msgspec import Struct
 
-from palaver.links.nats.client import ConnectionEnd, require_client, stay_connected
+from palaver.cluster.links.nats.client import ConnectionEnd, require_client, stay_connected
 from palaver.observe import Metric, counters, gauges
 from palaver.settings import EventSettings, WebhookSettings
 from palaver.settings.nats import NatsServer

@@ -18,14 +18,14 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
+from palaver.base.storage.disk_access import DiskAccess, DiskTimeoutError
+from palaver.base.tasks import cancel_and_wait
 from palaver.observe import Metric, counters, gauges
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.mixes import Mix
 from palaver.rooms.observer import RoomChangeEvent, RoomIncarnation, UndeliveredEvents
 from palaver.settings import EventSettings, WebhookSettings
 from palaver.settings.groups import receiver_names
-from palaver.storage.disk_access import DiskAccess, DiskTimeoutError
-from palaver.tasks import cancel_and_wait
 from palaver.timeouts import timeout_after
 from palaver.webhooks.callbacks import EVENT_CALLBACK, Callback, CallbackEventSender
 from palaver.webhooks.delivery import DISCARDED_HELP, EventSender

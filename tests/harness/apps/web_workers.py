@@ -16,8 +16,8 @@ import aiohttp
 from harness.clients.barrier import catch_up
 from harness.networks.ports import free_port
 from harness.suite.waiting import TIMEOUT_SECONDS, poll_until, wait_until
+from palaver.cli.system_processes import locker_of
 from palaver.client import TestTone
-from palaver.doctor.system_processes import locker_of
 
 SERVERS = {
     "uvicorn": ["uvicorn", "--timeout-worker-healthcheck", "30", "--log-level", "warning"],

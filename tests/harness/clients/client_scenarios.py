@@ -26,8 +26,8 @@ from harness.processes.settings import KEY_ID, SECRET
 from harness.programs.npm import node_command
 from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.auth.tokens import mint
+from palaver.base.tasks import run_in_daemon_thread
 from palaver.client import Client, ClientError
-from palaver.tasks import run_in_daemon_thread
 
 Step = str | tuple[Any, ...]
 Report = Callable[[str], None]

@@ -16,7 +16,7 @@ from harness.deployment.container_engine import SITE, ContainerEngine, run_comma
 from harness.deployment.container_images import compose_program
 from harness.programs.manual import ROOT
 from harness.suite.waiting import TIMEOUT_SECONDS, poll_until
-from palaver.doctor.gateway_url import request_url
+from palaver.cli.doctor.gateway_url import request_url
 
 NODES = ("node-1", "node-2", "node-3")
 PROXY_AUTHORITY = "/data/caddy/pki/authorities/local/root.crt"

@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 from harness.clients.operator import ADMIN_TOKEN
 from harness.deployment.chart import RELEASE, render
 from harness.processes.settings import KEY_ID, SECRET
-from palaver.gossip.authority import Authority
+from palaver.cluster.membership.authority import Authority
 
 NAME = RELEASE["Name"]
 SERVICE = f"{NAME}-nodes.{RELEASE['Namespace']}.svc"

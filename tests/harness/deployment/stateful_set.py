@@ -39,7 +39,7 @@ from harness.processes.settings import KEY_ID, SECRET
 from harness.services.tls import trusting
 from harness.suite.uses import require
 from harness.suite.waiting import TIMEOUT_SECONDS, poll_until, wait_until
-from palaver.gossip.authority import Authority
+from palaver.cluster.membership.authority import Authority
 
 OUTSIDE_HOST: Final = 250
 """Host of the clients, the ingress and the NATS server."""

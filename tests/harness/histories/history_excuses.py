@@ -9,7 +9,7 @@ from itertools import pairwise
 from typing import Final
 
 from harness.histories.history import DISCONNECTIONS, Crash, History, Outage, Request, Seen
-from palaver.links.port import HEARTBEAT_SECONDS, SILENCE_SECONDS
+from palaver.cluster.links.port import HEARTBEAT_SECONDS, SILENCE_SECONDS
 from palaver.settings import Settings
 
 GRACE_SECONDS: Final = Settings().rooms.grace_ms / 1000

@@ -8,8 +8,8 @@ from itertools import combinations
 
 import msgspec
 
-from palaver.sharing.voters import merge_groups
-from palaver.sharing.voting.voter_store import RECORD_ROW, VoterRecord
+from palaver.cluster.rooms.voters import merge_groups
+from palaver.cluster.rooms.voting.voter_store import RECORD_ROW, VoterRecord
 
 PURGED_ROW, SNAPSHOT_ROW = -2, -3
 

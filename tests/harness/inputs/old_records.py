@@ -9,9 +9,9 @@ from pathlib import Path
 
 import msgspec
 
-from palaver.ledger import MemoryBanStorage, SqliteBanStorage
 from palaver.protocol.close_codes import CloseCode
 from palaver.records.bans import BanRecord
+from palaver.records.ledger import MemoryBanStorage, SqliteBanStorage
 from palaver.records.record_kinds import KINDS, LIFTED_BAN_KIND, SESSION_ENDS_KIND
 from palaver.records.replicated_store import VersionedEntry
 from palaver.records.session_ends import SessionEnd

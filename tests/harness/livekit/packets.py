@@ -13,6 +13,8 @@ from harness.simulation.plane import Client, Stage
 from harness.simulation.slow_media import QuietMedia
 from palaver.admin import AdminApi
 from palaver.admin.open_rooms import OpenRoomLister
+from palaver.cluster.rooms.replica.continuation import continue_room
+from palaver.cluster.rooms.replica.snapshot import Snapshot, take_snapshot
 from palaver.doors.livekit.data_packets import LOSSY, DataPacketRouter
 from palaver.doors.livekit.data_track_router import DATA_TRACK_LABEL
 from palaver.doors.livekit.reliable_data import RELIABLE
@@ -20,8 +22,6 @@ from palaver.doors.livekit.room_service import AdminApiClient, RoomService
 from palaver.rooms.rights import Claims, Grants
 from palaver.rooms.room import Room
 from palaver.rooms.tracks import SfuTransportId
-from palaver.sharing.replica.continuation import continue_room
-from palaver.sharing.replica.snapshot import Snapshot, take_snapshot
 
 SERVER = Claims("", 0, "key", Grants(room="room", room_admin=True), "moderator")
 """Claims of an application's server."""

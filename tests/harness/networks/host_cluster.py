@@ -14,7 +14,7 @@ from harness.networks.host_network import HostNetwork
 from harness.processes.cluster import ClusterNode
 from harness.processes.formation import poll_until_formed
 from harness.processes.process import NodeProcess, serving_process
-from palaver.gossip.authority import Authority
+from palaver.cluster.membership.authority import Authority
 
 TICKET_SECONDS = 3_600
 MINIMAL_SETTINGS = ("--set", "media.embedded=false", "--set", "cluster.port=7882")

@@ -12,9 +12,9 @@ import os
 import sys
 
 from palaver.cluster import ClusterMember
-from palaver.links.nats.member import NatsMembership
-from palaver.links.port import Links, NodeIncarnation
-from palaver.links.tcp import ClusterLinks
+from palaver.cluster.links.nats.member import NatsMembership
+from palaver.cluster.links.port import Links, NodeIncarnation
+from palaver.cluster.links.tcp import ClusterLinks
 from palaver.node.membership import Membership, links_of
 from palaver.settings.groups import ClusterSettings
 

@@ -1,4 +1,4 @@
-"""Test suite for implementations of `palaver.links.port.Links`.
+"""Test suite for implementations of `palaver.cluster.links.port.Links`.
 
 A `LinkTestbed` starts processes with links. All processes run in the event loop of
 the test, so nothing is read while the test does not await.
@@ -12,7 +12,7 @@ from typing import Protocol
 
 import pytest
 
-from palaver.links.port import MAX_MESSAGE_BYTES, Links, NodeIncarnation
+from palaver.cluster.links.port import MAX_MESSAGE_BYTES, Links, NodeIncarnation
 
 
 class RecordingListener:

@@ -8,7 +8,7 @@ import subprocess
 import sys
 
 from harness.networks import link_talker
-from palaver.links.port import NodeIncarnation
+from palaver.cluster.links.port import NodeIncarnation
 
 
 class SenderScript:

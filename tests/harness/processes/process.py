@@ -22,7 +22,7 @@ from harness.processes.settings import KEY_ID, LONG_LINK_TIMEOUT_SECONDS, SECRET
 from harness.suite.uses import require
 from harness.suite.waiting import TIMEOUT_SECONDS, poll_until
 from palaver.auth.tokens import mint
-from palaver.gossip.user_secret import loopback_cluster_secret
+from palaver.cluster.membership.user_secret import loopback_cluster_secret
 from palaver.protocol.types import Role
 
 DEBUG_BUILD = "this node runs a debug build"

@@ -31,13 +31,13 @@ from typing import Any, Literal, NamedTuple
 
 from harness.releases.black_box import SourceFile, product_test_files, public_names
 from harness.releases.earlier_release import BUILDS, LAST_RELEASE, ROOT, earlier_python, extract
-from palaver.version import __version__
+from palaver.base.version import __version__
 
 Pairing = Literal["package", "clients"]
 TODAYS_PACKAGE = ROOT / "python/palaver"
 TODAYS_FOLDERS = {"package": ("python", "clients"), "clients": ("python",)}
 """Folders of the extracted tree that are links into this checkout, by pairing."""
-PLUGIN = Path(__file__).with_name("last_release_plugin.py")
+PLUGINS = [Path(__file__).with_name(name) for name in ("last_release_imports.py", "last_release_plugin.py")]
 PATCHED_LIBRARIES = ("aioice", "aiortc", "av", "typer")
 """Libraries whose private names a release uses, so that its package works only with the versions of its own installation."""
 
@@ -100,6 +100,7 @@ def run_last_release(pairing: Pairing, patterns: Sequence[str], *options: str, e
         "excluded": excluded,
         "black_box": [f"{path}::{name}" for path, names in tests.items() for name in names],
         "internal_imports": sorted({name for path in tests for name in files[path].internal_imports()}),
+        "public": sorted(public),
     }
     with TemporaryDirectory(prefix="palaver-last-release-") as scratch:
         return _run_pytest(pairing, Path(scratch), plan, [*options, *tests])
@@ -117,9 +118,11 @@ def _run_pytest(pairing: Pairing, scratch: Path, plan: Mapping[str, Any], argume
     outcomes = scratch / "outcomes.json"
     places = {"package": package, "todays_package": TODAYS_PACKAGE, "outcomes": outcomes}
     (scratch / "plan.json").write_text(json.dumps({**plan, **places, "version": __version__}, default=str))
-    shutil.copy(PLUGIN, scratch)
+    for plugin in PLUGINS:
+        shutil.copy(plugin, scratch)
     command = [
-        *(sys.executable, "-m", "pytest", "-p", PLUGIN.stem, "-p", "no:cacheprovider", "-p", "no:benchmark"),
+        *(sys.executable, "-m", "pytest", "-p", "no:cacheprovider", "-p", "no:benchmark"),
+        *(f"-p{plugin.stem}" for plugin in PLUGINS),
         # Unlike PYTHONPATH, this setting does not reach the nodes.
         *("--override-ini", f"pythonpath='{package.parent}' tests . '{scratch}'"),
         *arguments,

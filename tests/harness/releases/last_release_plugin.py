@@ -7,9 +7,7 @@ therefore the harness of the last release, and `palaver` is the package that the
 from __future__ import annotations
 
 import asyncio
-import importlib
 import json
-import pkgutil
 import subprocess
 import sys
 import urllib.request
@@ -20,7 +18,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from types import SimpleNamespace
 from typing import Any, NoReturn
-from unittest.mock import MagicMock, patch
+from unittest.mock import patch
 from urllib.parse import urlsplit
 
 import msgspec
@@ -139,19 +137,6 @@ def _check_packages() -> None:
             raise pytest.UsageError(f"palaver is imported from {file}, instead of {expected}")
 
 
-def _stub_if_removed(name: str) -> None:
-    """Provide a placeholder for an internal name that no longer exists, so that a file's black-box tests can be imported."""
-    try:
-        pkgutil.resolve_name(name)
-    except (ImportError, AttributeError):
-        parent, _, attribute = name.rpartition(".")
-        try:
-            module = importlib.import_module(parent)
-        except ImportError:
-            module = sys.modules[parent] = MagicMock()
-        setattr(module, attribute, MagicMock())
-
-
 def _matching(tests: list[str], patterns: list[str]) -> set[str]:
     """Return the ids that equal a pattern, or that match its wildcards without their parameters."""
     return {
@@ -210,8 +195,6 @@ class Run:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    for name in PLAN["internal_imports"]:
-        _stub_if_removed(name)
     harness_node.RunningNode = OpaqueRunningNode
     # The virtual environment imports from this checkout, also inside an imitated container.
     containers.SYSTEM_FOLDERS.append(str(Path(PLAN["todays_package"]).parent))

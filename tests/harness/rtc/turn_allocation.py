@@ -13,7 +13,7 @@ from aioice import stun, turn
 from harness.clients.entrances import exchange, http_request
 from harness.services.tls import trusting_anybody
 from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
-from palaver.net.stun import parse_server
+from palaver.base.net.stun import parse_server
 
 TURN = {"enabled": True, "port": 0}
 """Settings of a test node's TURN server."""

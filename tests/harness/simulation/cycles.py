@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from palaver.cluster.rooms.clients.remote_clients import RemoteClient
 from palaver.gateway.connection import WebSocketConnection
 from palaver.gateway.upgrade import PendingUpgrade
 from palaver.rooms.participant import Participant
@@ -14,7 +15,6 @@ from palaver.rooms.peer_to_peer import PeerConnection
 from palaver.rooms.room import Room
 from palaver.rooms.session import RoomLog, SignalingSession
 from palaver.rooms.tracks import Producer
-from palaver.sharing.clients.remote_clients import RemoteClient
 from palaver.signaling.message import ClientConnectionState
 
 ROOM_CLASSES = (Room, RoomLog, Participant, Producer, PeerConnection, SignalingSession)

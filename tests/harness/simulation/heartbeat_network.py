@@ -13,9 +13,9 @@ from unittest.mock import patch
 from harness.simulation.memory_links import MemoryLinks, MemoryNetwork, _Direction, _Parcel
 from harness.simulation.nodes import Cluster
 from harness.simulation.virtual_time import VirtualTime
-from palaver.links import liveness
-from palaver.links.liveness import LinkMonitor, Liveness
-from palaver.links.port import HEARTBEAT_SECONDS, SILENCE_SECONDS, is_timed_out
+from palaver.cluster.links import liveness
+from palaver.cluster.links.liveness import LinkMonitor, Liveness
+from palaver.cluster.links.port import HEARTBEAT_SECONDS, SILENCE_SECONDS, is_timed_out
 
 
 class HeartbeatNetwork(MemoryNetwork):

@@ -16,9 +16,9 @@ from typing import Any
 from harness.simulation.nodes import ClusterClient, MediaCluster, Node
 from harness.simulation.simulated_media import SimulatedMediaNode, VirtualFuture
 from harness.simulation.virtual_time import Processor
-from palaver.links.port import SILENCE_SECONDS, NodeIncarnation
+from palaver.base.net.acceptor import AcceptPace
+from palaver.cluster.links.port import SILENCE_SECONDS, NodeIncarnation
 from palaver.media.embedded import NEGOTIATION_SHARE_SECONDS
-from palaver.net.acceptor import AcceptPace
 from palaver.node.load_sampler import measure_pressure
 from palaver.node.tick_pacer import HURRIED_TICK_SECONDS
 from palaver.signaling.ports import MediaEventListener, SdpWithConsumerMids, SfuTransportId

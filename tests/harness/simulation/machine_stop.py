@@ -7,9 +7,9 @@ from collections.abc import Callable
 from functools import partial
 
 from harness.simulation.nodes import Cluster, Node
-from palaver.links.indirect import MESSAGE_PREFIX
-from palaver.links.port import NodeIncarnation
-from palaver.sharing import wire
+from palaver.cluster.links.indirect import MESSAGE_PREFIX
+from palaver.cluster.links.port import NodeIncarnation
+from palaver.cluster.rooms import wire
 
 STAGGER_SECONDS = 0.01
 """Time between the same step of two workers of a stopping machine, in seconds."""

@@ -16,7 +16,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
-from palaver.links.port import (
+from palaver.cluster.links.port import (
     HEARTBEAT_SECONDS,
     MAX_QUEUED_BYTES,
     SILENCE_SECONDS,

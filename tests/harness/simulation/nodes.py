@@ -17,18 +17,18 @@ from harness.simulation.memory_links import MemoryNetwork
 from harness.simulation.plane import Client, Stage, make_plane
 from harness.simulation.simulated_media import SimulatedMediaNode, VirtualFuture, run_coroutine
 from harness.simulation.virtual_time import Processor, VirtualTime
+from palaver.cluster.links.port import SIGN_OF_LIFE_SECONDS, NodeIncarnation
+from palaver.cluster.rooms import wire
+from palaver.cluster.rooms.media.hosted_media import MediaRpcServer
+from palaver.cluster.rooms.owner_requests import RequestHandler
+from palaver.cluster.rooms.roster import DEFAULT_REGION
+from palaver.cluster.rooms.router import DeferredRoomRouter, RoomRouter
+from palaver.cluster.rooms.voting.voter_store import RECORD_ROW, RowChanges, Voter, VoterRecord
 from palaver.features.leases.feature import Leases
-from palaver.ledger import MemoryBanStorage
-from palaver.links.port import SIGN_OF_LIFE_SECONDS, NodeIncarnation
 from palaver.node.wiring import ClusterRoomDirectory
+from palaver.records.ledger import MemoryBanStorage
 from palaver.rooms.observer import Observer
 from palaver.rooms.turns import TurnScheduler
-from palaver.sharing import wire
-from palaver.sharing.media.hosted_media import MediaRpcServer
-from palaver.sharing.owner_requests import RequestHandler
-from palaver.sharing.roster import DEFAULT_REGION
-from palaver.sharing.router import DeferredRoomRouter, RoomRouter
-from palaver.sharing.voting.voter_store import RECORD_ROW, RowChanges, Voter, VoterRecord
 from palaver.signaling.plane import NodePressure, SignalingPlane
 from palaver.signaling.ports import Connection, JoinPolicy, MediaEventListener, MediaNode, Tracer
 

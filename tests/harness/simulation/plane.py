@@ -14,10 +14,10 @@ from palaver.auth.anonymous import AnonymousHandshake
 from palaver.auth.tokens import mint
 from palaver.features.app_methods.methods import run_without_limits
 from palaver.features.catalog import register_features
-from palaver.ledger import MemoryBanStorage
 from palaver.native import FastPath
 from palaver.protocol.codec import BINARY, TEXT, data_frame, payload_of
 from palaver.protocol.types import Role
+from palaver.records.ledger import MemoryBanStorage
 from palaver.rooms.observer import Observer
 from palaver.settings import Settings
 from palaver.signaling.plane import SignalingPlane

@@ -11,11 +11,11 @@ from msgspec.structs import astuple
 
 from harness.simulation.memory_links import MemoryLinks, MemoryNetwork
 from harness.suite.waiting import TIMEOUT_SECONDS
-from palaver.links.port import NodeIncarnation
-from palaver.sharing import wire
-from palaver.sharing.media.hosted_media import EngineFactory, MediaRpcServer
-from palaver.sharing.media.remote_media_node import RemoteMediaNode
-from palaver.sharing.media.rpc import EVENTS
+from palaver.cluster.links.port import NodeIncarnation
+from palaver.cluster.rooms import wire
+from palaver.cluster.rooms.media.hosted_media import EngineFactory, MediaRpcServer
+from palaver.cluster.rooms.media.remote_media_node import RemoteMediaNode
+from palaver.cluster.rooms.media.rpc import EVENTS
 from palaver.signaling.ports import MediaEventListener
 
 TASKS: set[asyncio.Task[Any]] = set()

@@ -9,8 +9,8 @@ from typing import Any
 import msgspec
 
 from harness.simulation.plane import Client, Stage, make_plane
+from palaver.cluster.rooms.replica import snapshot as replica
 from palaver.rooms.session import SignalingSession
-from palaver.sharing.replica import snapshot as replica
 from palaver.signaling.message import ClientConnectionState
 from palaver.signaling.plane import SignalingPlane
 

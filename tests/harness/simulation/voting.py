@@ -7,8 +7,8 @@ from itertools import pairwise
 
 from harness.simulation.nodes import Cluster, Node
 from harness.simulation.simulated_media import VirtualFuture
+from palaver.cluster.rooms.voting.majority import Majority
 from palaver.features.leases.reservations import MAX_HOLD_SECONDS, LeaseRequest
-from palaver.sharing.voting.majority import Majority
 
 NOTICE_SECONDS = 2.5
 """Time in which all nodes notice a partition or its end, in seconds."""

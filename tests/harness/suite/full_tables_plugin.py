@@ -16,7 +16,7 @@ import pytest
 from harness.inputs.old_records import fill_tables
 from harness.processes.command import clean_environ
 from harness.processes.process import NodeProcess
-from palaver.ledger import SqliteBanStorage
+from palaver.records.ledger import SqliteBanStorage
 from palaver.records.record_kinds import KINDS
 from palaver.signaling.plane import SignalingPlane
 

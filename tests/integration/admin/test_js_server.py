@@ -22,6 +22,7 @@ from harness.clients.operator import ADMIN_TOKEN
 from harness.processes.node import running_node
 from harness.processes.settings import KEY_ID, SECRET
 from harness.programs.npm import CLIENT, needs_websocket, node_command
+from palaver.base.text.shared_secrets import secret_variants
 from palaver.client import connect
 from palaver.protocol.mixes import Mix, Mp4Options, RecordingPart
 from palaver.recording import part_folder
@@ -35,7 +36,6 @@ from palaver.server import (
     read_webhook,
 )
 from palaver.server.signature import sign
-from palaver.text.shared_secrets import secret_variants
 
 pytestmark = needs_websocket
 KEYS = {KEY_ID: SECRET}

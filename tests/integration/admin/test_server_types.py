@@ -13,7 +13,7 @@ from fastapi import FastAPI, Request
 from fastapi.testclient import TestClient
 
 from harness.processes.settings import KEY_ID, SECRET
-from palaver import token_issuing
+from palaver.base import token_issuing
 from palaver.server import JoinAuthorizationResponse, TokenClaims, read_question, sign_webhook, types
 
 pytestmark = pytest.mark.untimed

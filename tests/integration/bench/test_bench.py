@@ -14,11 +14,11 @@ from msgspec.structs import replace
 from harness.processes.node import RunningNode, running_node
 from harness.suite.suites import for_soak
 from harness.suite.waiting import poll_until
-from palaver.bench.load_test import LoadTestRun, RunMeasurement
-from palaver.bench.plan_builder import build_plan
-from palaver.bench.plot import latency_plot
-from palaver.bench.results import LoadTestResults, results_of
-from palaver.bench.scenario import (
+from palaver.cli.bench.load_test import LoadTestRun, RunMeasurement
+from palaver.cli.bench.plan_builder import build_plan
+from palaver.cli.bench.plot import latency_plot
+from palaver.cli.bench.results import LoadTestResults, results_of
+from palaver.cli.bench.scenario import (
     CallsStage,
     FanoutStage,
     IdleStage,
@@ -29,8 +29,8 @@ from palaver.bench.scenario import (
     load_preset,
     with_options,
 )
-from palaver.bench.server_process import ServerProcess
-from palaver.bench.target import parse_target
+from palaver.cli.bench.server_process import ServerProcess
+from palaver.cli.bench.target import parse_target
 from palaver.native import LoadRun
 
 HIGH = 1_000_000

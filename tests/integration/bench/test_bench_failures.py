@@ -20,14 +20,14 @@ import pytest
 from harness.processes.node import RunningNode, running_node
 from harness.processes.process import serving_process
 from harness.suite.waiting import wait_until
-from palaver.bench import benchmark as benchmark_module
-from palaver.bench import target as target_module
-from palaver.bench.benchmark import Benchmark
-from palaver.bench.load_test import RunProgress
-from palaver.bench.results import LoadTestResults
-from palaver.bench.scenario import load_preset, parse_scenario, with_options
-from palaver.bench.server_process import ServerProcess
-from palaver.bench.target import TargetError, check_reachable, parse_target
+from palaver.cli.bench import benchmark as benchmark_module
+from palaver.cli.bench import target as target_module
+from palaver.cli.bench.benchmark import Benchmark
+from palaver.cli.bench.load_test import RunProgress
+from palaver.cli.bench.results import LoadTestResults
+from palaver.cli.bench.scenario import load_preset, parse_scenario, with_options
+from palaver.cli.bench.server_process import ServerProcess
+from palaver.cli.bench.target import TargetError, check_reachable, parse_target
 
 RELAY = with_options(load_preset("relay"), "relay", pairs=4, rate=50.0, seconds=0.3, warm_up=0.0)
 PROXY = """

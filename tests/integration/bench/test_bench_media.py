@@ -5,10 +5,10 @@ from __future__ import annotations
 import asyncio
 
 from harness.processes.node import RunningNode, running_node
-from palaver.bench.benchmark import Benchmark
-from palaver.bench.results import LoadTestResults
-from palaver.bench.scenario import load_preset, with_options
-from palaver.bench.target import parse_target
+from palaver.cli.bench.benchmark import Benchmark
+from palaver.cli.bench.results import LoadTestResults
+from palaver.cli.bench.scenario import load_preset, with_options
+from palaver.cli.bench.target import parse_target
 
 
 async def run_media(node: RunningNode, **changes: int) -> LoadTestResults:

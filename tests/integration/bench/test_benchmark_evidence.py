@@ -17,9 +17,9 @@ from benches.common.tuned_paths import ACCEPTED, require_tuned_paths
 from benches.media.compare_media import OURS, BurstResult, cost_rows, require_packets
 from benches.overload.overload_lab import wait_until_linked
 from benches.program import Skipped, WorkMissing, require_arrival
-from palaver.bench.load_test import LoadTestRun
-from palaver.bench.scenario import RelayStage, Scenario
-from palaver.bench.server_process import ServerProcess
+from palaver.cli.bench.load_test import LoadTestRun
+from palaver.cli.bench.scenario import RelayStage, Scenario
+from palaver.cli.bench.server_process import ServerProcess
 from palaver.client import connect
 
 LOW_LIMITS = ("--set=limits.requests_per_second=5", "--set=limits.request_burst=5")

@@ -25,7 +25,7 @@ from harness.programs.go import GO, QUICK_BUILD
 from harness.programs.npm import needs_npm
 from harness.programs.readme import WITHOUT_BUILDS, commands, terminal
 from harness.suite.suites import for_soak
-from palaver.bench import call_script
+from palaver.cli.bench import call_script
 from palaver.core import BroadcastReceived
 
 ROOT = Path(__file__).parents[3]

@@ -22,7 +22,7 @@ from harness.processes.settings import KEY_ID, SECRET
 from harness.services.tls import certificate
 from harness.suite.suites import for_soak
 from harness.suite.waiting import wait_until
-from palaver.bench.server_process import select_node
+from palaver.cli.bench.server_process import select_node
 from palaver.client import Client
 
 

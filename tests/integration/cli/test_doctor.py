@@ -19,10 +19,10 @@ from harness.inputs.doctor import DoctorResult, DoctorSetup, doctor, doctor_proc
 from harness.processes.settings import KEY_ID
 from harness.services.coturn import coturn, needs_coturn
 from harness.services.nats import nats_server, needs_nats
+from palaver.base.net.listening import LOW_PORT_ADVICE
 from palaver.cluster import Authority
+from palaver.cluster.membership.identity import Credentials, IdentityStore
 from palaver.core import KeyManager
-from palaver.gossip.identity import Credentials, IdentityStore
-from palaver.net.listening import LOW_PORT_ADVICE
 
 
 def test_doctor_reports_nothing_for_a_correct_setup(scene: DoctorSetup) -> None:

@@ -20,8 +20,8 @@ from harness.processes.process import serving_process
 from harness.services.nats import needs_nats
 from harness.suite.suites import for_soak
 from harness.suite.waiting import TIMEOUT_SECONDS, poll_until
+from palaver.cli.doctor.gateway_url import check_handshake_status
 from palaver.cluster import Authority
-from palaver.doctor.gateway_url import check_handshake_status
 
 HOP_BY_HOP = ("upgrade", "connection")
 

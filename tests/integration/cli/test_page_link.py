@@ -12,10 +12,10 @@ from aiohttp.test_utils import TestServer
 
 from harness.processes.node import running_node
 from harness.services.tls import certificate, trusting
+from palaver.cli.doctor import meeting_page
+from palaver.cli.doctor.check_target import CheckTarget, RunningNode
 from palaver.cli.invite import find_meeting_page
 from palaver.cli.local_node import LocalNodeClient
-from palaver.doctor import meeting_page
-from palaver.doctor.check_target import CheckTarget, RunningNode
 from palaver.node.report import node_report
 from palaver.settings import GatewaySettings, HttpSettings, Settings
 

@@ -18,12 +18,12 @@ from harness.networks import shaped_link
 from harness.networks.host_network import HostNetwork, needs_hosts
 from harness.processes.process import KEY_ID, SECRET, serving_process
 from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
+from palaver.base.token_issuing import issue_token
 from palaver.client import Client, connect
 from palaver.recording import stream_recorder
 from palaver.recording.room_recorder import RoomRecorder
 from palaver.rtc import fanout
 from palaver.rtc.patterns import TestPicture, TestTone, read_number
-from palaver.token_issuing import issue_token
 
 pytestmark = [
     needs_hosts(),

@@ -15,15 +15,15 @@ import uvloop
 from harness.networks.links import LinkContractTests, RecordingListener, linked_pair
 from harness.networks.process_talker import SenderScript
 from harness.suite.waiting import wait_until
+from palaver.base.net.platform import IS_LINUX
 from palaver.cluster import ClusterMember
+from palaver.cluster.links import liveness
+from palaver.cluster.links.handshake import Handshaker, configure_socket
+from palaver.cluster.links.port import NodeIncarnation
+from palaver.cluster.links.tcp import MAX_HANDSHAKES, ClusterLinks
+from palaver.cluster.membership.invitation import invite_by_secret
+from palaver.cluster.membership.user_secret import loopback_cluster_secret
 from palaver.core import CoreError, KeyManager
-from palaver.gossip.invitation import invite_by_secret
-from palaver.gossip.user_secret import loopback_cluster_secret
-from palaver.links import liveness
-from palaver.links.handshake import Handshaker, configure_socket
-from palaver.links.port import NodeIncarnation
-from palaver.links.tcp import MAX_HANDSHAKES, ClusterLinks
-from palaver.net.platform import IS_LINUX
 from palaver.settings.groups import ClusterSettings
 
 

@@ -15,10 +15,10 @@ from harness.clients.raw_client import joined_client
 from harness.processes.node import running_node
 from palaver.cli.local_node import NO_CLUSTER, OLDER_RELEASE, LocalNodeClient, NodeError
 from palaver.cluster import ClusterMember
+from palaver.cluster.membership import member
+from palaver.cluster.rooms import roster
 from palaver.core import ClusterDriver
-from palaver.gossip import member
 from palaver.settings import ClusterSettings
-from palaver.sharing import roster
 
 
 async def test_room_joins_do_not_wait_for_an_inter_node_link_to_a_node_of_an_earlier_release(

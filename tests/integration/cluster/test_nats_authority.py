@@ -12,11 +12,11 @@ from harness.networks.links import RecordingListener
 from harness.services.nats import NatsServer, nats_server, needs_nats
 from harness.suite.waiting import wait_until
 from palaver.cluster import Authority, NoticeError
+from palaver.cluster.links.nats.discovery import NatsDiscovery
+from palaver.cluster.links.nats.handshake import Greeting
+from palaver.cluster.links.nats.member import NatsMembership
+from palaver.cluster.links.port import NodeIncarnation
 from palaver.core import KeyManager, sign_ban
-from palaver.links.nats.discovery import NatsDiscovery
-from palaver.links.nats.handshake import Greeting
-from palaver.links.nats.member import NatsMembership
-from palaver.links.port import NodeIncarnation
 from palaver.settings.groups import ClusterSettings
 
 pytestmark = needs_nats

@@ -19,7 +19,7 @@ from harness.networks.links import RecordingListener
 from harness.services.nats import nats_server, needs_nats
 from harness.services.tls import certificate
 from harness.suite.waiting import wait_until
-from palaver.links.nats.member import NatsMembership
+from palaver.cluster.links.nats.member import NatsMembership
 from palaver.settings.groups import ClusterSettings
 
 pytestmark = needs_nats

@@ -14,8 +14,8 @@ from harness.networks.links import LinkContractTests, RecordingListener, linked_
 from harness.networks.process_talker import SenderScript
 from harness.services.nats import NatsServer, nats_server, needs_nats
 from harness.suite.waiting import wait_until
-from palaver.gossip.identity import IdentityStore
-from palaver.links.nats.member import NatsMembership
+from palaver.cluster.links.nats.member import NatsMembership
+from palaver.cluster.membership.identity import IdentityStore
 from palaver.settings.groups import ClusterSettings
 
 pytestmark = [needs_nats, pytest.mark.usefixtures("programs")]

@@ -18,8 +18,8 @@ from harness.processes.command import palaver_in_process
 from harness.processes.formation import wait_until_formed
 from harness.processes.node import RunningNode, running_node
 from harness.suite.waiting import poll_until, wait_until
-from palaver.gossip.bootstrap import BootstrapConfig
-from palaver.gossip.credential_keeper import NodeCredentialManager
+from palaver.cluster.membership.bootstrap import BootstrapConfig
+from palaver.cluster.membership.credential_keeper import NodeCredentialManager
 from palaver.node import gossip_membership
 from palaver.settings import ClusterSettings
 

@@ -21,7 +21,7 @@ from harness.services.nats import nats_server, needs_nats
 from harness.suite.waiting import poll_until
 from integration.cluster.test_copied_disks import DISPLACED, advice_of, copy_disk, readiness
 from palaver.client import connect
-from palaver.gossip.authority import Authority
+from palaver.cluster.membership.authority import Authority
 
 pytestmark = pytest.mark.timeout(300)
 REPLACES = ("--set", "cluster.start_before_stop=true")

@@ -27,8 +27,8 @@ from harness.services.nats import nats_server, needs_nats
 from harness.suite.waiting import TIMEOUT_FACTOR, poll_until, wait_until
 from palaver.client import Client, ClientError, RequestRefused, connect
 from palaver.cluster import Authority
+from palaver.cluster.links.tickets import GRACE_SECONDS
 from palaver.core import ClusterDriver
-from palaver.links.tickets import GRACE_SECONDS
 
 pytestmark = [needs_nats, pytest.mark.timeout(600), pytest.mark.default_timeouts]
 soak = pytest.mark.soak
@@ -406,7 +406,7 @@ async def test_expired_nodes_keep_their_links_after_gossip_has_forgotten_them(
             *arguments, settings=settings | {"resign_interval": 3, "record_age": 10, "partition_hold": 5}, **options
         )
 
-    monkeypatch.setattr("palaver.gossip.member.ClusterDriver", forgetful_driver)
+    monkeypatch.setattr("palaver.cluster.membership.member.ClusterDriver", forgetful_driver)
     authority, nodes = Authority.create(tmp_path, "test"), []
     async with AsyncExitStack() as stack:
         for name in "abc":

@@ -29,12 +29,12 @@ from harness.services.pebble import DOMAIN, FINALIZATION, needs_pebble, pebble
 from harness.services.tinyproxy import OUTSIDE_HOST, needs_tinyproxy, tinyproxy
 from harness.services.tls import trusting_anybody
 from harness.suite.waiting import TIMEOUT_SECONDS, poll_until, wait_until
-from palaver.certificates import manager
-from palaver.certificates.schedule import DAY, HOUR
-from palaver.certificates.store import CertificateStore
+from palaver.base.storage import private_file
 from palaver.errors import SettingsError
+from palaver.gateway.certificates import manager
+from palaver.gateway.certificates.schedule import DAY, HOUR
+from palaver.gateway.certificates.store import CertificateStore
 from palaver.settings import AcmeSettings
-from palaver.storage import private_file
 
 pytestmark = needs_pebble
 

@@ -28,7 +28,7 @@ from harness.deployment.containers import (
 from harness.networks.host_network import needs_hosts
 from harness.processes.settings import SECRET
 from harness.suite.suites import for_soak
-from palaver.gossip.invitation import read_invitation
+from palaver.cluster.membership.invitation import read_invitation
 
 SERVICES: dict[str, Any] = yaml.safe_load((DEPLOY / "compose.yaml").read_text())["services"]
 NODES = {name: service for name, service in SERVICES.items() if name.startswith("node-")}

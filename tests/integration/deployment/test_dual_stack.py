@@ -14,11 +14,11 @@ from harness.clients.raw_client import connected_client
 from harness.networks.ports import free_port
 from harness.processes.node import running_node
 from harness.suite.waiting import TIMEOUT_SECONDS, is_readable, wait_until
+from palaver.base.net.listening import listen
 from palaver.cli.workers import reserve_port
 from palaver.cluster import UdpTransport
 from palaver.core import ClusterDriver, KeyManager
 from palaver.media.addresses import media_addresses
-from palaver.net.listening import listen
 from palaver.rtc.addresses import _host_addresses, gather_on
 
 pytestmark = pytest.mark.skipif(not socket.has_dualstack_ipv6(), reason="this machine has no IPv6")

@@ -32,7 +32,7 @@ from harness.processes.command import clean_environ
 from harness.programs.go import GO
 from harness.releases.earlier_release import RELEASE_0_6, ROOT
 from harness.services.proxies import SDK_CONNECT_SECONDS
-from palaver.gossip.credential_keeper import NodeCredentialManager
+from palaver.cluster.membership.credential_keeper import NodeCredentialManager
 from palaver.settings import ClusterSettings, read
 from palaver.settings.groups import MAX_WORKERS
 from palaver.settings.workers import gossip_port

@@ -25,7 +25,7 @@ from harness.deployment.containers import (
 from harness.deployment.pod_template import SERVICE, PodTemplate, Spec, variables_of
 from harness.networks.host_network import needs_hosts
 from harness.suite.waiting import poll_until
-from palaver.gossip.invitation import read_invitation
+from palaver.cluster.membership.invitation import read_invitation
 from palaver.settings.workers import auto_workers
 
 pytestmark = [needs_hosts(), needs_go]

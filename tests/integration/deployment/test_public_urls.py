@@ -24,9 +24,9 @@ from harness.rtc.encoder import encoder
 from harness.rtc.whip import ENCODER, ask, endpoint_url
 from harness.services.proxies import ProxyAddresses, nginx_site, proxy
 from harness.suite.waiting import wait_until
+from palaver.cli.doctor import check_target, meeting_page
 from palaver.cli.invite import find_meeting_page
 from palaver.cli.local_node import LocalNodeClient
-from palaver.doctor import check_target, meeting_page
 from palaver.gateway.public_url import door_url
 from palaver.node.report import node_report
 from palaver.settings.page_url import public_base_url

@@ -20,8 +20,8 @@ from harness.deployment.containers import STATE, Container, Platform, container_
 from harness.networks.host_network import needs_hosts
 from harness.programs.manual import code_blocks
 from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
+from palaver.cli.system_processes import locker_of
 from palaver.client import Client, RequestRefused, TestTone, connect
-from palaver.doctor.system_processes import locker_of
 
 pytestmark = needs_hosts()
 soak = pytest.mark.soak

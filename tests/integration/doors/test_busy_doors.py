@@ -16,11 +16,11 @@ from harness.processes.overload import overloaded
 from harness.rtc.scripted_calls import first_livekit_offer
 from harness.rtc.whip import OBS, PLAYER, ask, endpoint_url
 from harness.suite.waiting import wait_until
+from palaver.base.net.turn_share import TurnShare
 from palaver.client import connect
 from palaver.client.bot import Bot
 from palaver.doors import guard
 from palaver.doors.client import InProcessClient
-from palaver.net.turn_share import TurnShare
 from palaver.protocol.errors import NodeBusyError
 from palaver.signaling import join_queue
 from palaver.signaling.media import MediaNegotiator

@@ -23,8 +23,8 @@ from palaver.client import connect
 from palaver.doors.publisher_choice import select_producers
 from palaver.protocol.methods.invitation import CreateInvitation
 from palaver.protocol.methods.producer import ProducerInfo
+from palaver.protocol.sdp.text import ParsedSdp
 from palaver.rooms.participant import Participant
-from palaver.sdp.text import ParsedSdp
 from palaver.signaling.administration import OPERATOR
 
 

@@ -19,7 +19,7 @@ from harness.suite.waiting import wait_until
 from integration.embedding.test_embedded_node import member_settings, raw_joined
 from palaver.admin import room_state
 from palaver.app import App, ProtocolError, embed
-from palaver.sharing import owner_requests
+from palaver.cluster.rooms import owner_requests
 
 
 @dataclass

@@ -32,12 +32,12 @@ from harness.processes.settings import KEY_ID, LONG_LINK_TIMEOUT_SECONDS, SECRET
 from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.app import App, embed
 from palaver.app.embedded import CANCEL_SECONDS, create_node
+from palaver.base.tasks import cancel_and_wait
 from palaver.client import TestTone, connect
 from palaver.errors import SettingsError, StartError
 from palaver.node.cluster_rooms import APP_FILE
 from palaver.server import AdminError, read_token
 from palaver.settings.embedded import EmbeddedSettings
-from palaver.tasks import cancel_and_wait
 
 ON_BOTH_LOOPS = pytest.mark.parametrize("loop", ["asyncio", pytest.param("uvloop", marks=pytest.mark.uvloop)])
 CLUSTER = {
@@ -286,7 +286,9 @@ async def test_node_that_is_cancelled_in_every_turn_of_the_loop_frees_everything
         assert task.cancelled()
 
 
-@pytest.mark.parametrize("function", ["palaver.node.node.load_voter", "palaver.gossip.member.logging_set_aside"])
+@pytest.mark.parametrize(
+    "function", ["palaver.node.node.load_voter", "palaver.cluster.membership.member.logging_set_aside"]
+)
 async def test_start_that_is_cancelled_during_a_slow_disk_access_frees_everything(function, tmp_path, monkeypatch):
     is_waiting, access = threading.Event(), pkgutil.resolve_name(function)
 

@@ -23,11 +23,11 @@ from harness.rtc.media import LOOPBACK
 from harness.suite.suites import for_soak
 from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.app import App, embed
+from palaver.base.forks import parent_only
+from palaver.base.net.http_client import HttpClient
 from palaver.client import connect
 from palaver.errors import StartError
-from palaver.forks import parent_only
 from palaver.media import engine_choice
-from palaver.net.http_client import HttpClient
 
 pytestmark = [
     pytest.mark.skipif(sys.platform != "linux", reason="reads /proc"),

@@ -12,7 +12,7 @@ import pytest
 
 from harness.processes.node import running_node
 from harness.suite.waiting import wait_until
-from palaver.net import acceptor
+from palaver.base.net import acceptor
 from unit.gateway.raw_websocket import Recorder, request, serving
 
 pytestmark = pytest.mark.uvloop

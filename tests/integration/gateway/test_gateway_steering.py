@@ -24,13 +24,13 @@ import trustme
 from harness.services.tls import certificate, trusting_anybody
 from harness.simulation.clock import Clock
 from harness.suite.waiting import is_readable, wait_until
+from palaver.base.net.acceptor import FIRST_ACCEPTS_PER_TURN
+from palaver.cluster.links.port import NodeIncarnation
+from palaver.cluster.rooms.wire import ClientAttached
 from palaver.gateway import ClientGateway, upgrade
-from palaver.links.port import NodeIncarnation
-from palaver.net.acceptor import FIRST_ACCEPTS_PER_TURN
 from palaver.node import worker_handoff
 from palaver.node.worker_handoff import CROWDED_PARTICIPANTS, MAX_CLIENTS_PER_TURN, WorkerHandoff
 from palaver.settings import Worker
-from palaver.sharing.wire import ClientAttached
 from unit.gateway.raw_websocket import TEXT, RawWebSocket, Recorder, ask, frame, request, serving
 
 pytestmark = pytest.mark.uvloop

@@ -27,10 +27,10 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from harness.clients.entrances import frame
 from harness.services.tls import certificate, probe, trusting, trusting_anybody
 from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
+from palaver.base.net.platform import IS_LINUX
 from palaver.cli import ticket_secrets
 from palaver.gateway import ClientGateway
 from palaver.gateway.tls import GatewayTls
-from palaver.net.platform import IS_LINUX
 from palaver.settings import GatewaySettings
 from unit.gateway.raw_websocket import RawWebSocket, Recorder, ask, request, serving
 

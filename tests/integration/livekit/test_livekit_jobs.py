@@ -25,11 +25,11 @@ from harness.processes.node import RunningNode, running_node
 from harness.processes.settings import KEY_ID, SECRET
 from harness.releases.earlier_release import RELEASE_0_7, earlier_python, missing_history
 from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
+from palaver.base.tasks import cancel_and_wait
 from palaver.client import connect
 from palaver.features.agents.jobs import Job, jobs_of
 from palaver.server import ANY_ROOM, make_token
 from palaver.signaling.administration import OPERATOR
-from palaver.tasks import cancel_and_wait
 from palaver.worker import Job as WorkerJob
 from palaver.worker import Worker as PalaverWorker
 

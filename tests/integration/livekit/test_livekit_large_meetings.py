@@ -19,7 +19,7 @@ from harness.suite.suites import for_soak
 from harness.suite.waiting import wait_until
 from palaver.doors.client import InProcessClient, RequestRefused
 from palaver.doors.livekit.media_sections import parse_sdp
-from palaver.sdp.codecs import codec_names
+from palaver.protocol.sdp.codecs import codec_names
 
 NODE = {"doors": {"livekit": True}, "media": {"engine": "native"}}
 both_modes = pytest.mark.parametrize("has_subscriber", [False, True], ids=["one connection", "two connections"])

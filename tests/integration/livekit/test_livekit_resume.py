@@ -19,14 +19,14 @@ from harness.livekit.raw_client import joined, send
 from harness.processes.node import RunningNode, running_node
 from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import Client, connect
+from palaver.cluster.links.port import NodeIncarnation
+from palaver.cluster.rooms import wire
+from palaver.cluster.rooms.replica.continuation import continue_room
+from palaver.cluster.rooms.replica.replica_store import Replica
+from palaver.cluster.rooms.replica.snapshot import take_snapshot
 from palaver.doors.livekit.ids import producer_of
 from palaver.doors.livekit.subscriptions import Subscriptions
-from palaver.links.port import NodeIncarnation
 from palaver.rooms.participant import Participant
-from palaver.sharing import wire
-from palaver.sharing.replica.continuation import continue_room
-from palaver.sharing.replica.replica_store import Replica
-from palaver.sharing.replica.snapshot import take_snapshot
 
 LAYERS = [
     {"quality": VideoQuality.LOW, "width": 320, "height": 180},

@@ -37,11 +37,11 @@ from harness.suite.waiting import poll_until, wait_until
 from palaver.admin import open_rooms
 from palaver.admin.requests import AdminRequest, decode_response
 from palaver.admin.schemas import RoomPage, RoomView
+from palaver.base.net.turn_share import TurnShare
+from palaver.cluster.rooms import owner_requests
 from palaver.doors import guard
 from palaver.doors.livekit import room_service, twirp
-from palaver.net.turn_share import TurnShare
 from palaver.server import Admin
-from palaver.sharing import owner_requests
 
 
 class Pair:

@@ -59,7 +59,7 @@ async def test_answer_to_a_renegotiation_equals_the_uncached_answer_of_a_new_con
                     sdp = sdp.replace("a=ice-ufrag:", "a=ice-ufrag:restarted")
                 incremental = (await node.accept_offer(handle("old"), "send", sdp)).sdp
                 with monkeypatch.context() as patch:
-                    patch.setattr("palaver.sdp.text.MAX_CACHED_CHARACTERS", 0)
+                    patch.setattr("palaver.protocol.sdp.text.MAX_CACHED_CHARACTERS", 0)
                     whole = (await node.accept_offer(handle(f"new{step}"), "send", sdp)).sdp
                 assert RANDOM_LINES.sub(r"\1", incremental) == RANDOM_LINES.sub(r"\1", whole)
                 assert len(set(re.findall(r"a=ice-ufrag:\S+", incremental))) == 1

@@ -9,9 +9,9 @@ import pytest
 
 from harness.rtc.media import LOOPBACK, count_decoders, no_tasks_left, open_sockets
 from harness.suite.waiting import wait_until
+from palaver.protocol.sdp import Description
 from palaver.rtc import apply_description, close_connection, peer_connection
 from palaver.rtc.patterns import TestPicture, TestTone
-from palaver.sdp import Description
 
 
 async def test_peer_connection_gathers_only_host_candidates_of_the_configured_addresses() -> None:

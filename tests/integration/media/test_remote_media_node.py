@@ -1,6 +1,6 @@
 """Calls whose room has one node as its owner and another as its media node, while real processes are killed.
 
-unit/sharing/test_remote_media_node.py checks the failover time on a simulated clock, and `make bench-media` measures it.
+unit/cluster/rooms/test_remote_media_node.py checks the failover time on a simulated clock, and `make bench-media` measures it.
 """
 
 from __future__ import annotations

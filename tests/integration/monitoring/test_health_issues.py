@@ -36,16 +36,16 @@ from harness.processes.settings import KEY_ID, SECRET, node_settings
 from harness.services import tls
 from harness.suite.waiting import wait_until
 from palaver.auth.tokens import mint
+from palaver.base.net.acceptor import RESERVED_DESCRIPTORS
+from palaver.cli.doctor.certificate import check as check_certificates
+from palaver.cli.doctor.check_target import CheckTarget
+from palaver.cli.doctor.cluster import check_ticket
 from palaver.cli.local_node import store_connection_info
 from palaver.client import connect
 from palaver.cluster import Authority, ClusterMember
 from palaver.core import events as told
-from palaver.doctor import CheckTarget
-from palaver.doctor.certificate import check as check_certificates
-from palaver.doctor.cluster import check_ticket
 from palaver.errors import PalaverError
 from palaver.media import engine_choice
-from palaver.net.acceptor import RESERVED_DESCRIPTORS
 from palaver.node import SignalingNode
 from palaver.node.expiry import TICKET_WARNING_SECONDS, WARNING_SECONDS
 from palaver.node.health import ISSUE_RULES, HealthIssue, HealthReport
@@ -346,7 +346,7 @@ def app(directory: Path) -> Scene:
 async def clock(directory: Path) -> AsyncIterator[RunningNode]:
     """The clock of the second node is five minutes ahead."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("palaver.sharing.records.SYNC_SECONDS", 0.1)
+        patch.setattr("palaver.cluster.rooms.records.SYNC_SECONDS", 0.1)
         async with watched(cluster={"enabled": True}) as first:
             assert first.node.cluster is not None
             seeds = (first.node.cluster.address,)

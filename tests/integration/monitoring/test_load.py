@@ -11,7 +11,7 @@ from harness.clients.raw_client import joined_client
 from harness.processes.node import running_node
 from harness.processes.process import serving_process
 from harness.suite.waiting import poll_until, wait_until
-from palaver.sharing import wire
+from palaver.cluster.rooms import wire
 
 
 def test_cpu_starved_node_reports_high_load_although_it_uses_little_cpu_time(tmp_path: Path) -> None:

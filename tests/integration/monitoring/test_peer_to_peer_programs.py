@@ -27,7 +27,7 @@ async def nonzero_metrics(node: RunningNode, prefix: str) -> dict[str, float]:
 
 
 async def test_metrics_count_the_clients_names_messages_and_refusals_of_both_doors(monkeypatch) -> None:
-    monkeypatch.setattr("palaver.sharing.names.directory.WAIT_SECONDS", 0)
+    monkeypatch.setattr("palaver.cluster.rooms.names.directory.WAIT_SECONDS", 0)
     limits = {"names_per_address": 4, "message_bytes_per_second": 100}
     async with running_node(anonymous=OPEN | limits, **PARTS) as node, doors(node.url) as door:
         alice = await door.peer("alice")

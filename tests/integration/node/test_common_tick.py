@@ -18,11 +18,11 @@ from harness.processes.node import running_node
 from harness.services.tls import certificate, trusting_anybody
 from harness.simulation.clock import Clock
 from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
+from palaver.base.ticks import TICK_SECONDS
 from palaver.client import connect
 from palaver.gateway import WebSocketConnection, connection_table
 from palaver.gateway.connection_table import MIN_DEFERRING_CONNECTIONS
 from palaver.node import tick_pacer
-from palaver.ticks import TICK_SECONDS
 from unit.gateway.raw_websocket import TEXT, RawWebSocket, Recorder, frame, serving
 
 pytestmark = pytest.mark.uvloop

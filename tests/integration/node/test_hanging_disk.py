@@ -19,15 +19,15 @@ from harness.processes.process import serving_process, write_settings
 from harness.processes.real_disk import lost_mount
 from harness.suite.suites import for_soak
 from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
+from palaver.base.storage.disk_threads import on_disk
 from palaver.client import connect
 from palaver.node.state_lock import StateLock
-from palaver.storage.disk_threads import on_disk
 
 HANG = "the disk has not answered for"
 STOP_SECONDS = 30
 """TimeoutStopSec of the systemd unit."""
 IMPATIENT_PALAVER = """
-from palaver.storage import disk_access
+from palaver.base.storage import disk_access
 disk_access.HANG_SECONDS, disk_access.GIVE_UP_SECONDS = 0.5, 1.0
 from palaver.cli.entry import main
 main()

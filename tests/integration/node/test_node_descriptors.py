@@ -11,8 +11,8 @@ from harness.clients.operator import operator_of
 from harness.processes.counters import Above, assert_counters
 from harness.processes.process import NodeProcess, serving_process
 from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
+from palaver.base.net.acceptor import RESERVED_DESCRIPTORS
 from palaver.client import connect
-from palaver.net.acceptor import RESERVED_DESCRIPTORS
 from unit.gateway.raw_websocket import request
 
 SEATS = 10

@@ -23,8 +23,8 @@ from harness.suite.suites import for_soak
 from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import Client, connect
 from palaver.errors import StartError
-from palaver.ledger import SqliteBanStorage
 from palaver.records.bans import BanRecord
+from palaver.records.ledger import SqliteBanStorage
 from palaver.webhooks.journal import Journal
 
 UNDECODABLE_SCHEMA = (

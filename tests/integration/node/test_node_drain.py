@@ -17,9 +17,9 @@ from harness.livekit.server_api import two_nodes
 from harness.processes.node import RunningNode, running_node
 from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.admin.requests import AdminRequest
+from palaver.cluster.rooms import local_rooms
 from palaver.node import cluster_rooms
 from palaver.protocol.errors import ProtocolError
-from palaver.sharing import local_rooms
 from unit.gateway.raw_websocket import ask, request
 
 pytestmark = pytest.mark.uvloop

@@ -22,9 +22,9 @@ from harness.processes.settings import KEY_ID, SECRET
 from harness.services.tinyproxy import OUTSIDE_HOST, Tinyproxy, needs_tinyproxy, tinyproxy
 from harness.services.tls import certificate, trusting
 from harness.suite.waiting import wait_until
+from palaver.base.net.http_client import HttpClient
+from palaver.base.net.outgoing import RequestFailed
 from palaver.client import ConnectionLost, connect
-from palaver.net.http_client import HttpClient
-from palaver.net.outgoing import RequestFailed
 from palaver.server import Admin, AdminUnreachable, AsyncAdmin, read_webhook
 
 pytestmark = needs_tinyproxy

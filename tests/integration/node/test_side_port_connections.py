@@ -21,9 +21,9 @@ from harness.processes.node import running_node
 from harness.processes.process import NodeProcess, serving_process
 from harness.suite.delays import without_delays
 from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
+from palaver.base.net.acceptor import RESERVED_DESCRIPTORS
 from palaver.client import connect
 from palaver.http import connections
-from palaver.net.acceptor import RESERVED_DESCRIPTORS
 
 DEMO = "[http]\ndemo = true\n"
 

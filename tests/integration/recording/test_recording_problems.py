@@ -13,10 +13,10 @@ from harness.processes.node import running_node
 from harness.processes.settings import node_settings
 from harness.rtc.media import LOOPBACK
 from harness.suite.waiting import wait_until
+from palaver.cli.doctor.check_target import CheckTarget
+from palaver.cli.doctor.check_target import RunningNode as DiagnosedNode
+from palaver.cli.doctor.checks import reported_issues
 from palaver.client import TestTone, connect
-from palaver.doctor.check_target import CheckTarget
-from palaver.doctor.check_target import RunningNode as DiagnosedNode
-from palaver.doctor.checks import reported_issues
 from palaver.errors import StartError
 from palaver.node import SignalingNode
 from palaver.node.report import node_report

@@ -27,13 +27,13 @@ from harness.rtc.media import LOOPBACK, Sink
 from harness.rtc.turn_allocation import TLS, TURN, UDP, allocated, can_allocate, url_of
 from harness.services.tls import certificate, trusting
 from harness.suite.waiting import poll_until, wait_until
+from palaver.base.net.stun import parse_server, request_binding
 from palaver.client import connect
 from palaver.client import media as client_media
 from palaver.core import CoreError
 from palaver.errors import StartError
-from palaver.net.stun import parse_server, request_binding
+from palaver.media.turn import server as turn_server
 from palaver.rtc.patterns import TestTone
-from palaver.turn import server as turn_server
 
 AUTHORITY = trustme.CA()
 ADMIN = {"admin_token": ADMIN_TOKEN}
@@ -275,7 +275,7 @@ async def test_start_fails_with_advice_if_the_port_is_taken_or_the_build_has_no_
 
 
 def test_node_without_a_turn_server_does_not_import_the_package():
-    program = "import sys, palaver.node; assert 'palaver.turn' not in sys.modules"
+    program = "import sys, palaver.node; assert 'palaver.media.turn' not in sys.modules"
     subprocess.run([sys.executable, "-c", program], check=True)
 
 

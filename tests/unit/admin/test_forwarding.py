@@ -13,7 +13,7 @@ from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.requests import MAX_RESPONSE_BYTES, AdminRequest, RequestExecutor
 from palaver.admin.schemas import ListQuery, NodeRef, PageQuery, RoomPage, RoomView
 from palaver.admin.views import page
-from palaver.links.port import MAX_MESSAGE_BYTES
+from palaver.cluster.links.port import MAX_MESSAGE_BYTES
 
 
 def room(name: str, term: int = 1, label: str = "") -> RoomView:

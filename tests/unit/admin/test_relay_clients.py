@@ -11,7 +11,7 @@ from palaver.admin.api import merge_pages
 from palaver.admin.operation import OperationCall
 from palaver.admin.relay_clients import MAX_PAGE_WORK, RelayClient, RelayClientPage, RelayClientQuery, RelayClientsApi
 from palaver.admin.schemas import NodeRef
-from palaver.links.port import MAX_MESSAGE_BYTES
+from palaver.cluster.links.port import MAX_MESSAGE_BYTES
 
 
 class Node:

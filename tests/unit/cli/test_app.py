@@ -13,11 +13,11 @@ import pytest
 import typer
 from typer.testing import CliRunner
 
-import palaver.version
+import palaver.base.version
+from palaver.base.version import VERSION
 from palaver.cli import app as cli
 from palaver.cli.options import Verbosity, overrides, parse_duration
 from palaver.errors import PalaverError, SettingsError, StartError
-from palaver.version import VERSION
 
 ROOT = Path(__file__).parents[3]
 
@@ -51,7 +51,7 @@ def test_version_is_the_same_in_module_package_and_pyproject(monkeypatch: pytest
     runs = [("-m", "palaver", "--version"), ("-c", f"import sys; {code}")]
     told = [subprocess.check_output([sys.executable, *run], text=True) for run in runs]
     assert told == [f"palaver {written}\n", f"False {written}\n"]
-    assert palaver.version._find_version() == palaver.__version__ == written
+    assert palaver.base.version._find_version() == palaver.__version__ == written
     with pytest.raises(AttributeError, match="palaver has no attribute 'versoin'"):
         _ = palaver.versoin
 

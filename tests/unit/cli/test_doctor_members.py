@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from palaver.doctor.members import _query_members, check_size
+from palaver.cli.doctor.members import _query_members, check_size
 
 
 async def test_doctor_command_retries_its_query_until_a_new_cluster_member_is_connected() -> None:

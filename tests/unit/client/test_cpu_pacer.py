@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from palaver.net.cpu_usage import QuotaUsage
+from palaver.base.net.cpu_usage import QuotaUsage
 from palaver.recording.mixing.cpu_pacer import CpuPacer
 
 

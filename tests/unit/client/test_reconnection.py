@@ -22,7 +22,8 @@ import pytest
 from harness.networks.unreachable_addresses import refusing_address
 from harness.programs.npm import needs_websocket, node_command
 from harness.suite.waiting import TIMEOUT_SECONDS
-from palaver.client import Client, ClientError, ConnectionLost, RequestRefused, SessionLost, race
+from palaver.client import Client, ClientError, ConnectionLost, RequestRefused, SessionLost
+from palaver.client import reconnector as reconnector_module
 
 from .conftest import Answer, NoWait, Params, Refusal, ScriptedNode, scripted_node
 
@@ -172,8 +173,8 @@ async def play(case: dict[str, Any], client: Driver) -> None:
 async def test_python_client_passes_the_shared_reconnection_scenarios(
     case: dict[str, Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(race, "STAGGER_SECONDS", 10.0)  # as in js_client.mjs
-    monkeypatch.setattr(race, "RETRY_SECONDS", 0.01)
+    monkeypatch.setattr(reconnector_module, "STAGGER_SECONDS", 10.0)  # as in js_client.mjs
+    monkeypatch.setattr(reconnector_module, "RETRY_SECONDS", 0.01)
     await play(case, python_client)
 
 

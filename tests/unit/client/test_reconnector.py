@@ -12,7 +12,8 @@ import pytest
 
 from harness.networks.unreachable_addresses import refusing_address, silent_address
 from harness.suite.waiting import wait_until
-from palaver.client import ConnectionLost, Event, RequestRefused, race
+from palaver.client import ConnectionLost, Event, RequestRefused
+from palaver.client import reconnector as reconnector_module
 from palaver.client.credentials import Credentials
 from palaver.client.node_selector import NodeSelector
 from palaver.client.reconnector import BACKOFF_LIMIT_SECONDS, Reconnector, first_success, join_retry_seconds
@@ -37,14 +38,14 @@ async def succeed(text: str) -> str:
 async def test_hanging_connection_attempt_delays_the_next_only_by_the_stagger_interval(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(race, "STAGGER_SECONDS", 0.001)
+    monkeypatch.setattr(reconnector_module, "STAGGER_SECONDS", 0.001)
     dropped: list[str] = []
     assert await first_success(iter([hang(), fail("a"), hang(), succeed("b")]), dropped.append) == "b"
     assert dropped == []
 
 
 async def test_busy_event_loop_does_not_start_an_extra_connection_attempt(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(race, "STAGGER_SECONDS", 0.05)
+    monkeypatch.setattr(reconnector_module, "STAGGER_SECONDS", 0.05)
 
     async def busy() -> str:
         time.sleep(0.2)  # as a program does that has other work
@@ -63,7 +64,7 @@ async def test_last_error_is_raised_when_all_staggered_connection_attempts_fail(
 
 
 async def test_late_result_of_a_slower_connection_attempt_is_discarded(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(race, "STAGGER_SECONDS", 0.001)
+    monkeypatch.setattr(reconnector_module, "STAGGER_SECONDS", 0.001)
 
     async def stubborn() -> str:
         with contextlib.suppress(asyncio.CancelledError):
@@ -167,7 +168,7 @@ async def test_client_reconnect_backoff_stays_within_its_limit_after_a_long_outa
 async def test_waiting_join_outlasts_transient_http_statuses(
     node: ScriptedNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(race, "RETRY_SECONDS", 0.002)
+    monkeypatch.setattr(reconnector_module, "RETRY_SECONDS", 0.002)
     node.handshake_refusals = [(status, {}) for status in (408, 426, 429, 500, 503)]
     client = node.client()
     await client.join("r", wait=True)
@@ -214,8 +215,8 @@ async def test_delay_between_connection_attempts_grows_once_three_are_open(monke
 
 
 async def test_failed_address_is_dialed_again_while_a_slow_attempt_stays_open(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(race, "STAGGER_SECONDS", 0.001)
-    monkeypatch.setattr(race, "REDIAL_SECONDS", 0.001)
+    monkeypatch.setattr(reconnector_module, "STAGGER_SECONDS", 0.001)
+    monkeypatch.setattr(reconnector_module, "REDIAL_SECONDS", 0.001)
     nodes, dialed = NodeSelector("ws://slow"), []
     nodes.set_cluster_urls(["ws://restarting"])
     nodes.lost(ConnectionLost(1006))

@@ -98,9 +98,9 @@ with asyncio.Runner() as runner:
 
 LOAD_RUN = """
 from msgspec.structs import replace
-from palaver.bench.plan_builder import build_plan
-from palaver.bench.scenario import load_preset, with_options
-from palaver.bench.target import parse_target
+from palaver.cli.bench.plan_builder import build_plan
+from palaver.cli.bench.scenario import load_preset, with_options
+from palaver.cli.bench.target import parse_target
 
 with socket.create_server(("127.0.0.1", 0)) as server:
     target = parse_target(f"ws://127.0.0.1:{server.getsockname()[1]}")

@@ -9,10 +9,10 @@ from contextlib import AsyncExitStack, asynccontextmanager, closing, suppress
 import pytest
 
 from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
+from palaver.cli.doctor.members import check_join_problems
+from palaver.cluster.membership.journal import log_entries
 from palaver.core import Alone, AsyncCluster, BroadcastReceived, JoinProblem
 from palaver.core.join_status import JoinStatus
-from palaver.doctor.members import check_join_problems
-from palaver.gossip.journal import log_entries
 
 SECRET = "s" * 32
 

@@ -8,9 +8,9 @@ from contextlib import suppress
 
 import pytest
 
+from palaver.base.time_slice import SLICE_SECONDS, TimeSlice
 from palaver.client.events import Event, EventStream
 from palaver.core import AsyncCluster
-from palaver.time_slice import SLICE_SECONDS, TimeSlice
 
 STEPS = 20
 

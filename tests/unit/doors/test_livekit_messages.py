@@ -30,8 +30,8 @@ from palaver.doors.livekit.track import Track
 from palaver.protocol import events
 from palaver.protocol.methods.producer import ProducerInfo
 from palaver.protocol.methods.session import JoinResult, OwnPeerInfo, PeerInfo, RoomProperties, SessionInfo
+from palaver.protocol.sdp.text import ParsedSdp
 from palaver.protocol.types import Resolution
-from palaver.sdp.text import ParsedSdp
 
 
 def wrapped(data: bytes) -> dict[str, str]:

@@ -10,8 +10,8 @@ from livekit.protocol.webhook import WebhookEvent
 from harness.simulation.nodes import MediaCluster
 from harness.simulation.simulated_calls import SimulatedMeeting
 from harness.simulation.webhook_cluster import WebhookCluster
+from palaver.cluster.rooms.media.media_nodes import RESTART_GRACE_SECONDS
 from palaver.doors.livekit.webhooks import livekit_events
-from palaver.sharing.media.media_nodes import RESTART_GRACE_SECONDS
 from palaver.signaling.administration import OPERATOR
 
 

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from palaver.sdp import Description, SdpError
+from palaver.protocol.sdp import Description, SdpError
 
 VIDEO = (
     "m=video 9 UDP/TLS/RTP/SAVPF 97",

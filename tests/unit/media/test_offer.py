@@ -9,8 +9,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from harness.inputs.offers import TRANSPORT, data_channel, media, offer, section_summaries
-from palaver.sdp import Codec, NegotiatedSections, NoUsableMedia, Offer, SdpError, complete_answer, reject_all
-from palaver.sdp.agreement import MAX_ENGINE_SECTIONS
+from palaver.protocol.sdp import Codec, NegotiatedSections, NoUsableMedia, Offer, SdpError, complete_answer, reject_all
+from palaver.protocol.sdp.agreement import MAX_ENGINE_SECTIONS
 
 CODECS = (
     Codec("audio", "opus", 48_000, 2, accepts_redundancy=True),

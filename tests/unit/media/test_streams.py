@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from harness.inputs.offers import media, offer
-from palaver.sdp.streams import assign_streams, find_section, join_stream, set_stream_ids
+from palaver.protocol.sdp.streams import assign_streams, find_section, join_stream, set_stream_ids
 
 
 class Receiver:

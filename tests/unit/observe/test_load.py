@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from palaver.net.cpu_usage import CpuQuotas, QuotaUsage, available_cores, thread_runnable_seconds
+from palaver.base.net.cpu_usage import CpuQuotas, QuotaUsage, available_cores, thread_runnable_seconds
 from palaver.node.load_sampler import Totals, stalled_seconds, used_shares
 from palaver.observe.load import Load, LoadMeter
 

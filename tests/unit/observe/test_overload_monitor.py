@@ -6,7 +6,7 @@ import logging
 
 import pytest
 
-from palaver.doctor.members import check_overload
+from palaver.cli.doctor.members import check_overload
 from palaver.node.load_sampler import Totals, media_causes
 from palaver.node.overload import END_SECONDS, OverloadMonitor
 

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from harness.suite.waiting import poll_until
-from palaver.net.cpu_usage import QuotaUsage
+from palaver.base.net.cpu_usage import QuotaUsage
 from palaver.node.load_sampler import Totals, cpu_share, used_shares
 from palaver.observe.child_processes import ChildProcesses, ChildUsage
 from palaver.observe.load import FULL_UNTIL

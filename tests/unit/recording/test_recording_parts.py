@@ -21,16 +21,16 @@ from harness.simulation.plane import Stage
 from harness.suite.waiting import wait_until
 from palaver.admin import AdminResponse
 from palaver.admin.requests import AdminRequest, decode_request, encode_result
+from palaver.base.tasks import cancel_and_wait
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.mixes import EgressOptions, EgressWebhook, Mix, Mp4Options, Period, RecordingPart
 from palaver.protocol.object_store import S3Store, store_problem
+from palaver.protocol.sdp.local_candidates import is_marked, mark_offer
 from palaver.recording import lifecycle, mixes, part_folder
 from palaver.recording.finished_recordings import FinishedRecordings
 from palaver.recording.recording_result import final_status, part_spans
 from palaver.records.replicated_store import ReplicatedEntryStore
-from palaver.sdp.local_candidates import is_marked, mark_offer
 from palaver.settings import LiveSettings, RecordingSettings
-from palaver.tasks import cancel_and_wait
 
 SPANS = {"a": (100, 130), "b": (133, 160), "c": (160.5, 200)}
 

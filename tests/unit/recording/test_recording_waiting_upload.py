@@ -16,6 +16,7 @@ from msgspec.structs import replace
 from harness.simulation.plane import Stage
 from harness.suite.waiting import wait_until
 from palaver.admin import AdminResponse
+from palaver.base.tasks import cancel_and_wait
 from palaver.node.health_checks import recording_issues
 from palaver.protocol.mixes import Mix, Mp4Options, RecordedObject, RecordingPart
 from palaver.protocol.object_store import S3Store
@@ -25,7 +26,6 @@ from palaver.recording.lifecycle import StepFailed
 from palaver.recording.room_recorder import RoomRecorder
 from palaver.recording.upload import UploadJob, UploadResult
 from palaver.settings import RecordingSettings
-from palaver.tasks import cancel_and_wait
 
 OUTAGE = UploadResult(error="the store has answered status 503")
 

@@ -12,12 +12,12 @@ from msgspec.structs import replace
 
 from harness.simulation import skipping_event_loop
 from harness.simulation.skipping_event_loop import run
+from palaver.base.tasks import cancel_and_wait
 from palaver.protocol.object_store import S3Store
 from palaver.recording import upload_scheduler
 from palaver.recording.upload import UploadJob, UploadResult
 from palaver.recording.upload_scheduler import UploadScheduler
 from palaver.settings import RecordingSettings
-from palaver.tasks import cancel_and_wait
 
 OUTAGE = UploadResult(error="the store has answered status 503")
 REFUSAL = UploadResult(error="the store has answered status 401", is_refused=True)

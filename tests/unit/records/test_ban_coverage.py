@@ -9,8 +9,8 @@ import pytest
 
 from harness.simulation.nodes import Cluster
 from harness.simulation.plane import Client, Refusal, Stage
-from palaver.ledger import SqliteBanStorage
 from palaver.records.bans import BanRecord
+from palaver.records.ledger import SqliteBanStorage
 from palaver.signaling.administration import OPERATOR
 
 

@@ -16,12 +16,12 @@ from harness.processes.settings import node_settings
 from harness.simulation.clock import Clock
 from harness.simulation.ledger import DirectBanStore
 from harness.simulation.plane import Client, Refusal, Stage
-from palaver.ledger import MemoryBanStorage, SqliteBanStorage
-from palaver.ledger.sqlite import CHANGES_KEPT
+from palaver.base.storage.database import LOCKED_SECONDS
 from palaver.protocol.errors import ProtocolError
 from palaver.records.bans import BanRecord, BanStore
+from palaver.records.ledger import MemoryBanStorage, SqliteBanStorage
+from palaver.records.ledger.sqlite import CHANGES_KEPT
 from palaver.settings import LiveSettings
-from palaver.storage.database import LOCKED_SECONDS
 
 NOW = 1_700_000_000.0
 

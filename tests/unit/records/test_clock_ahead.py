@@ -7,7 +7,7 @@ import pytest
 from harness.processes.settings import KEY_ID, SECRET
 from harness.simulation.plane import Refusal, Stage, make_plane
 from palaver.auth.tokens import mint
-from palaver.ledger import MemoryBanStorage, SqliteBanStorage
+from palaver.records.ledger import MemoryBanStorage, SqliteBanStorage
 from palaver.records.record_kinds import DAY, HOUR
 
 YEAR = 365 * DAY

@@ -9,11 +9,11 @@ import pytest
 from harness.inputs.crowd import count_instructions
 from harness.processes.settings import node_settings
 from harness.simulation.plane import Client, Refusal, Stage
-from palaver.ledger import MemoryBanStorage
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.invitation import CreateInvitation
 from palaver.protocol.types import Role
 from palaver.records.invitations import ALPHABET, ENCODER_SUFFIX, MAX_PER_ROOM, REJOIN_SECONDS
+from palaver.records.ledger import MemoryBanStorage
 from palaver.records.record_kinds import DAY
 from palaver.rooms.rights import RANK
 from palaver.signaling.administration import OPERATOR

@@ -13,8 +13,8 @@ from harness.processes.settings import node_settings
 from harness.simulation.clock import Clock
 from harness.simulation.ledger import DirectEntryStore
 from palaver.errors import StartError
-from palaver.ledger import MemoryBanStorage, SqliteBanStorage
 from palaver.protocol.errors import ProtocolError
+from palaver.records.ledger import MemoryBanStorage, SqliteBanStorage
 from palaver.records.record_kinds import DAY
 from palaver.records.replicated_store import (
     MAX_EXCESS_ENTRIES,

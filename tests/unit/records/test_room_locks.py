@@ -9,12 +9,12 @@ import pytest
 from harness.processes.settings import node_settings
 from harness.simulation.nodes import Cluster, ClusterClient
 from harness.simulation.plane import Refusal, Stage, make_plane
-from palaver.ledger import MemoryBanStorage
+from palaver.cluster.rooms import wire
+from palaver.cluster.rooms.roster import SETTLE_TIMEOUT_SECONDS
+from palaver.records.ledger import MemoryBanStorage
 from palaver.records.record_kinds import LOCK_KIND
 from palaver.records.rule_store import CHECK_SECONDS, OUTAGE_SECONDS, RENEW_SECONDS
 from palaver.rooms.standings import RETURN_SECONDS
-from palaver.sharing import wire
-from palaver.sharing.roster import SETTLE_TIMEOUT_SECONDS
 from unit.records.test_saved_rooms import assert_locked_out, lock_with
 from unit.records.test_slow_disk import SlowStage
 from unit.signaling.test_prepared_rooms import change, prepare

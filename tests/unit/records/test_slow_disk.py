@@ -13,17 +13,17 @@ from harness.simulation.plane import Client, Refusal, Stage, make_plane
 from harness.simulation.simulated_media import run_coroutine
 from harness.simulation.virtual_time import VirtualTime
 from harness.suite.waiting import wait_until
-from palaver.ledger import SqliteBanStorage
-from palaver.ledger.writer import LedgerWriter
+from palaver.base.storage.disk_access import running_accesses
 from palaver.node.disk_watch import DiskWatch
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.invitation import CreateInvitation
 from palaver.protocol.methods.prepared import ChangeRoomSettings, PrepareRoom
 from palaver.records import write_queue
 from palaver.records.bans import BanRecord
+from palaver.records.ledger import SqliteBanStorage
+from palaver.records.ledger.writer import LedgerWriter
 from palaver.records.write_queue import completed
 from palaver.signaling.administration import OPERATOR
-from palaver.storage.disk_access import running_accesses
 
 BAN = {"scope": "room"}
 

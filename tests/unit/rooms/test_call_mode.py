@@ -13,10 +13,10 @@ from harness.simulation.nodes import Cluster
 from harness.simulation.plane import Client, Stage
 from harness.simulation.slow_media import SlowMedia
 from palaver.auth.tokens import TokenVerifier
+from palaver.base.token_issuing import issue_token
 from palaver.protocol.methods.invitation import CreateInvitation
 from palaver.protocol.types import Role
 from palaver.signaling.administration import OPERATOR
-from palaver.token_issuing import issue_token
 
 
 def stage(media: bool = True, **rooms: Any) -> Stage:

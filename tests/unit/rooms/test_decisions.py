@@ -12,6 +12,15 @@ from harness.processes.settings import node_settings
 from harness.simulation.plane import Stage
 from harness.simulation.slow_media import SlowMedia
 from palaver.admin.room_state import MAX_STATE_BYTES, StateBlock, read_state, write_state
+from palaver.cluster.rooms.replica.continuation import continue_room, merge_copy
+from palaver.cluster.rooms.replica.snapshot import (
+    NO_STANDINGS,
+    UNUSED_FIELDS,
+    ParticipantRecord,
+    RoomRecord,
+    Snapshot,
+    room_record,
+)
 from palaver.features.recording.feature import Recordings
 from palaver.features.recording.state import requested_id
 from palaver.protocol.errors import ProtocolError
@@ -23,15 +32,6 @@ from palaver.rooms.observer import RoomChangeEvent
 from palaver.rooms.rule_values import PreparedRoomSettings, RoomLock
 from palaver.rooms.rules.kinds import KINDS
 from palaver.rooms.rules.room_rules import KEPT_DELETED_KEYS, KEPT_DELETED_PARTICIPANT_KEYS
-from palaver.sharing.replica.continuation import continue_room, merge_copy
-from palaver.sharing.replica.snapshot import (
-    NO_STANDINGS,
-    UNUSED_FIELDS,
-    ParticipantRecord,
-    RoomRecord,
-    Snapshot,
-    room_record,
-)
 from palaver.signaling.administration import OPERATOR, Principal, mute_as, unmute_as
 from unit.rooms.test_standings import copy_of
 

@@ -11,9 +11,9 @@ import pytest
 
 from harness.processes.settings import KEY_ID, SECRET
 from harness.simulation.plane import Refusal, Stage
+from palaver.cluster.rooms.replica.continuation import continue_room
+from palaver.cluster.rooms.replica.snapshot import Snapshot, take_snapshot
 from palaver.protocol.joins import JoinGrants
-from palaver.sharing.replica.continuation import continue_room
-from palaver.sharing.replica.snapshot import Snapshot, take_snapshot
 
 
 @dataclass

@@ -14,10 +14,10 @@ import pytest
 from harness.inputs.permission_tables import DEFAULT_GRANTS, ROLES, rules
 from harness.processes.settings import node_settings
 from harness.simulation.plane import SDP, Refusal, Stage
+from palaver.cluster.rooms.replica.snapshot import take_snapshot
 from palaver.protocol.methods.table import METHODS
 from palaver.protocol.types import Role
 from palaver.rooms.rights import Grants
-from palaver.sharing.replica.snapshot import take_snapshot
 
 pytestmark = pytest.mark.untimed
 

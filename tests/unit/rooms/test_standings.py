@@ -7,9 +7,9 @@ import pytest
 
 from harness.simulation.nodes import Cluster
 from harness.simulation.plane import Client, Refusal, Stage
+from palaver.cluster.rooms.replica.continuation import merge_copy
+from palaver.cluster.rooms.replica.snapshot import Snapshot, take_snapshot
 from palaver.rooms.standings import MAX_STANDINGS, RETURN_SECONDS
-from palaver.sharing.replica.continuation import merge_copy
-from palaver.sharing.replica.snapshot import Snapshot, take_snapshot
 from palaver.signaling.administration import OPERATOR
 from unit.records.test_saved_rooms import assert_locked_out, restart
 from unit.rooms.test_changed_grants import set_grants

@@ -6,8 +6,8 @@ import random
 
 import pytest
 
+from palaver.cluster.membership.bootstrap import parse_seed
 from palaver.core import ArgumentError, KeyManager, ProductionNode
-from palaver.gossip.bootstrap import parse_seed
 from palaver.settings import Override, read
 
 

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 import trustme
 
-from palaver.doctor.certificate_trust import verification_error
-from palaver.links.nats.client import _tls_context
+from palaver.cli.doctor.certificate_trust import verification_error
+from palaver.cluster.links.nats.client import _tls_context
 from palaver.settings import Override, read
 from palaver.settings.tls import mismatch_hint, read_certificate, server_tls
 

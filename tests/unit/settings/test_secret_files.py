@@ -41,7 +41,7 @@ def flags(values: dict[str, str]) -> list[Override]:
 
 
 def test_every_secret_setting_is_covered() -> None:
-    """tests/unit/gossip/test_authority.py covers the file of an invitation."""
+    """tests/unit/cluster/membership/test_authority.py covers the file of an invitation."""
     covered = {path.removesuffix(".prod") for path in SECRETS} | {"cluster.invitation"}
     assert covered == {setting.path for setting in all_settings() if setting.secret}
 

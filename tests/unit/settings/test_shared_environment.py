@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
+from palaver.cluster.membership.authority import Authority
+from palaver.cluster.membership.credential_keeper import NodeCredentialManager
 from palaver.errors import SettingsError
-from palaver.gossip.authority import Authority
-from palaver.gossip.credential_keeper import NodeCredentialManager
 from palaver.settings import ClusterSettings, Override, Settings, load, remarks
 from palaver.settings.cluster_host import choose_address
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from palaver.doctor.cluster import check_loopback_advertised
+from palaver.cli.doctor.cluster import check_loopback_advertised
 from palaver.errors import SettingsError
 from palaver.settings import load, remarks
 

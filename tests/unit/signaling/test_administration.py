@@ -8,8 +8,8 @@ import pytest
 
 from harness.simulation.plane import Client, Refusal, Stage
 from palaver.errors import StartError
-from palaver.ledger import MemoryBanStorage, SqliteBanStorage
 from palaver.protocol.close_codes import CloseCode
+from palaver.records.ledger import MemoryBanStorage, SqliteBanStorage
 
 
 def test_room_lock_refuses_new_joins_and_removes_no_participant(stage: Stage, owner: Client, bob: Client) -> None:

@@ -6,8 +6,8 @@ import msgspec
 import pytest
 
 from harness.simulation.plane import Client, Refusal, Stage
-from palaver.sharing.replica.continuation import continue_room
-from palaver.sharing.replica.snapshot import Snapshot, take_snapshot
+from palaver.cluster.rooms.replica.continuation import continue_room
+from palaver.cluster.rooms.replica.snapshot import Snapshot, take_snapshot
 
 DECLARED = {"encrypted": True, "codec": "VP9", "backupCodec": "VP8", "metadata": "wide"}
 

@@ -14,13 +14,13 @@ from msgspec.structs import replace
 from harness.processes.settings import KEY_ID, SECRET, node_settings
 from harness.simulation.plane import Client, Refusal, Stage
 from palaver.auth.tokens import KEY_WITHDRAWN, NO_RENEWAL_LIMIT, mint, mint_for_room
+from palaver.cluster.rooms.replica.snapshot import restore_room, take_snapshot
 from palaver.features.agents.feature import Agents
 from palaver.features.recording.state import RecordingState
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.joins import JoinGrants
 from palaver.protocol.methods.invitation import CreateInvitation
 from palaver.records.bans import BanRecord
-from palaver.sharing.replica.snapshot import restore_room, take_snapshot
 from palaver.signaling.administration import OPERATOR
 
 pytestmark = pytest.mark.untimed

@@ -8,8 +8,8 @@ from collections.abc import Sequence
 import pytest
 
 from harness.suite.waiting import TIMEOUT_SECONDS
-from palaver.tasks import cancel_and_wait
-from palaver.webhooks import recorder as module
+from palaver.base.tasks import cancel_and_wait
+from palaver.webhooks import journal_writer as module
 from palaver.webhooks.event_encoder import JournalRecord, RoomIncarnation
 from palaver.webhooks.journal import DeliveredEvent, Journal
 from palaver.webhooks.journal_writer import MIN_BOUND_FOR_PAUSES, JournalWriter

@@ -15,6 +15,7 @@ from google.protobuf import json_format
 from livekit.protocol import egress as api
 from livekit.protocol import models
 
+from palaver.base.text.file_names import replace_unsafe, shorten
 from palaver.doors.livekit.egress_info import AUDIO_MIXING, STATES
 from palaver.doors.livekit.twirp import TwirpError
 from palaver.protocol.egress_webhooks import MAX_EGRESS_WEBHOOKS, origin_of
@@ -33,7 +34,6 @@ from palaver.protocol.mixes import (
     format_of,
 )
 from palaver.protocol.object_store import S3Store, key_problem
-from palaver.text.file_names import replace_unsafe, shorten
 
 LAYOUTS: Final[dict[str, Layout]] = {
     "": "grid",

@@ -12,6 +12,7 @@ from typing import Final
 from livekit.protocol.ingress import IngressInfo
 
 from palaver.auth.tokens import NO_RENEWAL_LIMIT, signing_key
+from palaver.base.token_issuing import issue_token
 from palaver.doors.entrance import HttpError
 from palaver.doors.livekit.room_view import with_metadata
 from palaver.doors.livekit.track import SOURCES
@@ -19,7 +20,6 @@ from palaver.doors.stream_keys import StreamPublisher
 from palaver.protocol.types import LIVEKIT_INGRESS
 from palaver.records.write_queue import Change
 from palaver.signaling.plane import SignalingPlane
-from palaver.token_issuing import issue_token
 
 ENTRY_KIND: Final = "ingress"
 _STREAM_KEY: Final = re.compile(r"SK_([0-9a-f]{12})[0-9a-f]{32}")

@@ -11,10 +11,9 @@ from msgspec.structs import replace
 
 from palaver.doors.livekit.ids import participant_sid, producer_of, track_sid
 from palaver.doors.livekit.track import CODECS, RIDS
-from palaver.protocol.types import Kind
-from palaver.sdp.codecs import add_parameter, codec_names, prefer_codec, without_codecs
-from palaver.sdp.simulcast import SENT_RIDS
-from palaver.sdp.text import (
+from palaver.protocol.sdp.codecs import add_parameter, codec_names, prefer_codec, without_codecs
+from palaver.protocol.sdp.simulcast import SENT_RIDS
+from palaver.protocol.sdp.text import (
     MAX_NATIVE_SECTIONS,
     Capabilities,
     ParsedMediaSection,
@@ -23,6 +22,7 @@ from palaver.sdp.text import (
     cached_by_capabilities,
     split_lines,
 )
+from palaver.protocol.types import Kind
 
 _SENDING: Final = ("sendonly", "sendrecv")
 _RECEIVING: Final = ("recvonly", "sendrecv")

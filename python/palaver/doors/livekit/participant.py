@@ -71,8 +71,8 @@ from palaver.protocol.methods.conversation import UpdatePeer, UpdatePeerResult
 from palaver.protocol.methods.media_control import MediaErrorReport, MediaErrorResult
 from palaver.protocol.methods.session import Empty, Join, JoinResult, Resume
 from palaver.protocol.methods.transport import SdpOffer, SdpOfferResult
+from palaver.protocol.sdp import SdpError
 from palaver.rooms.term_history import TAKEOVER_SEQ_GAP
-from palaver.sdp import SdpError
 from palaver.signaling.plane import SignalingPlane
 
 log = logging.getLogger(__name__)

@@ -49,9 +49,9 @@ from palaver.protocol.methods.producer import (
     ProducerIdParams,
     UpdateProducer,
 )
+from palaver.protocol.sdp.text import ParsedSdp
 from palaver.protocol.types import Kind
 from palaver.rooms.rights import Grants
-from palaver.sdp.text import ParsedSdp
 from palaver.signaling.admission import require_publishing
 
 log = logging.getLogger(__name__)

@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Callable, Mapping
 from typing import Final, NamedTuple
 
-from palaver.sdp.text import MAX_SECTIONS, ParsedSdp
+from palaver.protocol.sdp.text import MAX_SECTIONS, ParsedSdp
 from palaver.settings import LiveSettings
 from palaver.signaling.media import SHARED_TRANSPORT_FACTOR
 

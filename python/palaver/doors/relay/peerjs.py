@@ -12,11 +12,11 @@ from typing import Final, Literal
 import msgspec
 from msgspec import Struct
 
+from palaver.cluster.rooms.names.relay import Claim
 from palaver.doors.relay.access import Caller
 from palaver.doors.relay.socket import RelayContext, RelaySocket, decode_message, json_frame
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.errors import ProtocolError
-from palaver.sharing.names.relay import Claim
 
 MAX_ID_CHARACTERS: Final = 256
 """Maximum length of an id, and of a secret that is kept without hashing."""

@@ -11,6 +11,7 @@ from urllib.parse import parse_qsl, unquote
 
 from msgspec import Struct
 
+from palaver.cluster.rooms.names.relay import NameRelay
 from palaver.doors.relay.access import Caller, RelayAccess, is_palaver_token, quote_origins
 from palaver.doors.relay.peerjs import PeerJsSocket, check_id, expiry_frame, random_id
 from palaver.doors.relay.socket import POLICY_VIOLATION, RelayContext, RelaySocket, name_prefix
@@ -26,7 +27,6 @@ from palaver.gateway.socket_transport import SocketTransport
 from palaver.native import upgrade_request
 from palaver.protocol.errors import ProtocolError
 from palaver.settings import LiveSettings
-from palaver.sharing.names.relay import NameRelay
 
 MAX_QUERY_PARAMETERS: Final = 16
 """Number of parameters of a URL that are read."""

@@ -10,6 +10,7 @@ from typing import Any, ClassVar, Final, Self
 
 import msgspec
 
+from palaver.cluster.rooms.names.relay import NAME_PREFIX, NameRelay
 from palaver.doors.relay.access import Caller, RelayAccess
 from palaver.gateway import WebSocketConnection
 from palaver.gateway.connection_table import ConnectionTable
@@ -19,7 +20,6 @@ from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.codec import TEXT, data_frame
 from palaver.protocol.errors import REASONS, ProtocolError
 from palaver.rooms.rights import Claims
-from palaver.sharing.names.relay import NAME_PREFIX, NameRelay
 
 POLICY_VIOLATION: Final = 1008
 """Close code for a malformed message or a refusal without a code of its own (RFC 6455 § 7.4.1)."""

@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Final
 
-from palaver.net.cpu_usage import QuotaUsage, usable_cores
+from palaver.base.net.cpu_usage import QuotaUsage, usable_cores
 
 TARGET_SHARE: Final = 0.7
 """Part of a quota up to which mixers fill it. The rest is a reserve for bursts."""

@@ -10,9 +10,9 @@ from typing import Any, Final
 import av
 from av.filter import Graph
 
+from palaver.base.storage.media_files import create_private_file, create_private_folder
 from palaver.protocol.mixes import ImageOutput
 from palaver.recording.part_images import image_file
-from palaver.storage.media_files import create_private_file, create_private_folder
 
 MAX_IMAGES: Final = 10_000
 """Maximum number of files of one output in one part. At the default interval, they cover 27 hours."""

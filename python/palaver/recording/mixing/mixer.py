@@ -22,8 +22,9 @@ import av
 from av.error import FFmpegError
 from msgspec import Struct
 
+from palaver.base.net.cpu_usage import CpuQuotas
+from palaver.base.storage.media_files import create_private_file, create_private_folder, open_private
 from palaver.client.recording import RecordingError
-from palaver.net.cpu_usage import CpuQuotas
 from palaver.protocol.mixes import RESERVED_BYTES, Channels, EgressOptions, Format, Layout, Mp4Options, format_of
 from palaver.recording import part_folder, part_images
 from palaver.recording.mixing.audio_decoder import RATE
@@ -42,7 +43,6 @@ from palaver.recording.recording_folder import (
     read_index,
     read_scenes,
 )
-from palaver.storage.media_files import create_private_file, create_private_folder, open_private
 
 BLOCK_SAMPLES: Final = RATE // 5
 BLOCK_SECONDS: Final = BLOCK_SAMPLES / RATE

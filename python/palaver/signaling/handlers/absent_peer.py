@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Final
 
-from palaver.construction import part_of_node
+from palaver.base.construction import part_of_node
 from palaver.protocol.methods.absent_peer import AbsentPeer, KeepPeers, KeepPeersResult
 from palaver.records.bans import BanStore
 from palaver.records.session_ends import SessionEnds

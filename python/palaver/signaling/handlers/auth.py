@@ -18,7 +18,7 @@ from palaver.auth.tokens import (
     UnknownKey,
     claims_to_renew,
 )
-from palaver.construction import part_of_node
+from palaver.base.construction import part_of_node
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.codec import MAX_BATCH, MAX_NESTING
 from palaver.protocol.errors import ProtocolError

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
-from palaver.construction import part_of_node
+from palaver.base.construction import part_of_node
 from palaver.protocol.errors import ExceededLimit, ProtocolError
 from palaver.protocol.methods.consumer import (
     ConsumerBatchItem,

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final, Literal
 
-from palaver.construction import part_of_node
+from palaver.base.construction import part_of_node
 from palaver.observe.connection_outcomes import PEER_REPORT_SECONDS, Attempt, ConnectionOutcomes
 from palaver.observe.logs import remove_secrets
 from palaver.protocol.errors import ProtocolError

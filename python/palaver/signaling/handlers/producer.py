@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from msgspec import UNSET
 
-from palaver.construction import part_of_node
+from palaver.base.construction import part_of_node
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.producer import (
     ChangedFlagResult,

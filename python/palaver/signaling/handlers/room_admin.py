@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from functools import partial
 
-from palaver.construction import part_of_node
+from palaver.base.construction import part_of_node
 from palaver.protocol.methods.room_admin import (
     KickUser,
     KickUserResult,

@@ -12,7 +12,7 @@ from msgspec import Raw
 from msgspec.structs import replace
 
 from palaver.auth.anonymous import AnonymousAccess
-from palaver.construction import part_of_node
+from palaver.base.construction import part_of_node
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.errors import ProtocolError, optional_data
 from palaver.protocol.joins import JoinAuthorizationRequest
@@ -38,6 +38,7 @@ from palaver.protocol.methods.session import (
     RoomInfoResult,
     SessionInfo,
 )
+from palaver.protocol.sdp.local_candidates import mark_offer
 from palaver.protocol.text import check_name, name_violation
 from palaver.protocol.types import CallKind
 from palaver.records.invitations import Invitations
@@ -64,7 +65,6 @@ from palaver.rooms.rules.room_rules import RuleViews
 from palaver.rooms.session import REJOINED, SignalingSession
 from palaver.rooms.session_manager import JOINED_AGAIN, JoinRequest, SessionManager
 from palaver.rooms.tracks import Producer
-from palaver.sdp.local_candidates import mark_offer
 from palaver.settings import LiveSettings
 from palaver.signaling.admission import (
     AdmissionController,

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
-from palaver.construction import part_of_node
+from palaver.base.construction import part_of_node
 from palaver.protocol.errors import ExceededLimit, ProtocolError, stale_generation
 from palaver.protocol.events import TransportIce, TransportRestart
 from palaver.protocol.methods.session import EMPTY, Empty
@@ -25,13 +25,13 @@ from palaver.protocol.methods.transport import (
     SdpOfferResult,
     SdpReject,
 )
+from palaver.protocol.sdp.local_candidates import mark_offer
 from palaver.protocol.types import Candidate, DtlsFingerprint
 from palaver.rooms.participant import Participant
 from palaver.rooms.peer_to_peer import PeerConnection
 from palaver.rooms.rights import NO_MEDIA, token_identity
 from palaver.rooms.room import Room
 from palaver.rooms.tracks import MAX_EARLY_CANDIDATES, PACKET_CHANNELS, WebRtcTransport
-from palaver.sdp.local_candidates import mark_offer
 from palaver.settings import LiveSettings
 from palaver.signaling.media import (
     MediaNegotiator,

@@ -34,7 +34,7 @@ from harness.histories.shipped.media_network import MediaNetwork
 from harness.histories.simulated_histories import HistoryCluster, Outcome
 from harness.processes.settings import node_settings
 from harness.simulation.nodes import ClusterClient, Node
-from palaver.links.port import NodeIncarnation
+from palaver.cluster.links.port import NodeIncarnation
 from palaver.node import wiring
 from palaver.protocol.close_codes import CLOSING_METHOD, RESET_METHOD, CloseCode
 from palaver.settings import Settings

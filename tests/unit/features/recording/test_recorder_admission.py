@@ -7,8 +7,8 @@ import pytest
 from harness.processes.settings import node_settings
 from harness.simulation.plane import Client, Refusal, Stage
 from harness.simulation.slow_media import SlowMedia
+from palaver.cluster.rooms.replica.snapshot import restore_room, take_snapshot
 from palaver.features.recording.state import requested_id
-from palaver.sharing.replica.snapshot import restore_room, take_snapshot
 
 ENDED = "not_found: the recording has ended"
 

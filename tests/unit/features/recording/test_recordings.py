@@ -10,14 +10,14 @@ import pytest
 from harness.processes.settings import node_settings
 from harness.simulation.plane import Client, Refusal, Stage
 from harness.simulation.slow_media import SlowMedia
+from palaver.cluster.rooms.replica.continuation import merge_copy
+from palaver.cluster.rooms.replica.snapshot import restore_room, take_snapshot
 from palaver.features.recording.feature import Recordings
 from palaver.features.recording.state import RecordingState, requested_id
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.mixes import Mp4Options
 from palaver.recording.recording_watch import RecordingWatch
 from palaver.rooms.observer import RoomChangeEvent
-from palaver.sharing.replica.continuation import merge_copy
-from palaver.sharing.replica.snapshot import restore_room, take_snapshot
 
 SETTINGS: Any = {"recording": {"folder": "recordings"}}
 

@@ -1,4 +1,4 @@
-// Signaling of people who stay in their calls. A node gets the requests of python/palaver/bench/call_script.py, which models a
+// Signaling of people who stay in their calls. A node gets the requests of python/palaver/cli/bench/call_script.py, which models a
 // browser. Centrifugo gets only the starts and ends of speech, and the answers to its pings.
 
 package main

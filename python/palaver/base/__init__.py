@@ -1,0 +1,1 @@
+"""Parts that know nothing of rooms or clusters: sockets, files, text, tasks, timers and the signing of tokens."""

@@ -1,1 +1,0 @@
-"""Load test tool behind `palaver bench`: scenarios, plans for the native load generator, results, and plots."""

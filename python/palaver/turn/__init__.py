@@ -1,4 +1,0 @@
-"""Built-in STUN and TURN server. Imported only if `turn.enabled` is set at this node or at another one of its cluster."""
-
-from palaver.turn.service import ClusterNode as ClusterNode
-from palaver.turn.service import TurnService as TurnService

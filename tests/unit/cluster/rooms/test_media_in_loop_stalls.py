@@ -1,0 +1,141 @@
+"""Media while the event loop of a node stalls and its engine keeps forwarding."""
+
+from __future__ import annotations
+
+import pytest
+
+from harness.processes.settings import node_settings
+from harness.simulation.nodes import MediaCluster, WaitingClient
+from harness.simulation.simulated_calls import SimulatedMeeting
+from harness.suite.suites import seeds
+from palaver.cluster.links.port import MAX_STALL_SECONDS, SILENCE_SECONDS
+from palaver.cluster.rooms.media.hosted_media import OWNERLESS_SECONDS
+
+
+class Regions(MediaCluster):
+    """Cluster with one node in each region, so that each participant's media use its home."""
+
+    client = WaitingClient
+    delay = (0.001, 0.004)
+
+
+class Meeting(SimulatedMeeting):
+    """Call in a room of node "a", with one participant for each letter of `homes`."""
+
+    def __init__(self, nodes: str, homes: str, seed: int = 1) -> None:
+        settings = node_settings(cluster={"link_timeout_seconds": SILENCE_SECONDS})
+        super().__init__(Regions(*nodes, seed=seed, settings=settings, locations={name: (name, "") for name in nodes}))
+        visitor = self.cluster.enter_at("a", "visitor")
+        for number, home in enumerate(homes):
+            self.join(f"{home}{number}", home)
+            self.run(0.2)
+        visitor.call("leave")
+        self.run(1.0)
+        assert (self.cluster.owner(), self.video_pairs) == ("a", self.all_pairs)
+
+    def watch(self, seconds: float) -> None:
+        """Run, and assert that everybody sees everybody all the time."""
+        for _ in range(round(seconds * 10)):
+            self.run(0.1)
+            assert (self.cuts, self.video_pairs) == (0, self.all_pairs)
+
+    def transport_states(self) -> set[str]:
+        rooms = [room for node in self.cluster.nodes.values() for room in node.plane.sessions.rooms.values()]
+        participants = [participant for room in rooms for participant in room.participants.values()]
+        return {transport.state for participant in participants for transport in participant.transports.values()}
+
+    def leave_sockets_at(self, node: str) -> None:
+        """Make the clients of a node resume elsewhere, as they do without replies to their heartbeats."""
+        for person in self.people.values():
+            if person.client.node.name == node:
+                person.client.lose()
+
+
+@pytest.mark.parametrize("seed", seeds(2, quick=1, first=1))
+@pytest.mark.parametrize("clients_move", [True, False], ids=["clients move", "clients stay"])
+@pytest.mark.parametrize(
+    ("nodes", "homes", "stalled"),
+    [
+        ("ab", "aa", "a"),
+        ("ab", "ab", "a"),
+        ("ab", "ab", "b"),
+        ("abc", "bc", "a"),
+        ("abc", "abc", "a"),
+        ("abc", "bbc", "b"),
+    ],
+)
+def test_stall_of_an_event_loop_interrupts_no_media(
+    nodes: str, homes: str, stalled: str, clients_move: bool, seed: int
+) -> None:
+    meeting = Meeting(nodes, homes, seed)
+    meeting.cluster.stall_loop(stalled)
+    meeting.watch(2.0)
+    if clients_move:
+        meeting.leave_sockets_at(stalled)
+    meeting.watch(7.0)  # outlasts the timeout of the pipes that a new owner opens
+    meeting.cluster.resume(stalled, clients_first=seed == 2)
+    for _ in range(400):  # a LiveKit client that resumes while a transport counts as failed joins again
+        meeting.cluster.advance(0.001)
+        assert "failed" not in meeting.transport_states()
+    meeting.watch(3.0)
+    meeting.cluster.advance(OWNERLESS_SECONDS)
+    meeting.watch(0.2)
+
+
+def test_owner_that_wins_its_room_back_after_a_stall_controls_the_media_of_the_other_node() -> None:
+    """The other node gets its first client while the lists of rooms cross, and gives the room up only in the second round."""
+    meeting = Meeting("ab", "ab")
+    a, b = meeting.cluster.nodes.values()
+    meeting.cluster.stall_loop("a")
+    meeting.cluster.advance(5.0)
+    meeting.cluster.resume("a")
+    while a.member not in b.router.roster.members:
+        meeting.cluster.advance(0.0001)
+    person, again = meeting.people["b1"], meeting.cluster.connect_at("b", bearer=meeting.cluster.token("b1"))
+    again.resume(person.client)
+    person.client = again
+    meeting.run(2.0)
+    meeting.cluster.advance(OWNERLESS_SECONDS)
+    assert meeting.cluster.owner() == "a"
+    meeting.watch(0.2)
+
+
+def test_media_node_that_replaces_its_first_link_after_a_stall_keeps_its_media() -> None:
+    meeting = Meeting("ab", "ab")
+    meeting.cluster.stall_loop("b")
+    meeting.watch(5.0)
+    meeting.cluster.resume("b")
+    meeting.watch(0.5)
+    a, b = meeting.cluster.nodes.values()
+    assert b.member in a.router.roster.members
+    b.router.links.close(a.member, "the direct link was opened at the same time as an indirect one")
+    meeting.watch(3.0)
+
+
+@pytest.mark.parametrize("stalled", "ab")
+def test_changes_during_a_stall_reach_the_media_node_when_it_continues(stalled: str) -> None:
+    meeting = Meeting("abc", f"{stalled * 2}c")
+    meeting.cluster.stall_loop(stalled)
+    meeting.run(2.0)
+    meeting.leave_sockets_at(stalled)
+    meeting.run(1.0)
+    gone = meeting.people[f"{stalled}0"].peer
+    meeting.leave(f"{stalled}0")
+    meeting.join("newcomer", "c")
+    meeting.run(2.0)
+    meeting.cluster.resume(stalled)
+    meeting.run(2.0)
+    meeting.watch(8.0)
+    assert gone not in {handle.peer for handle in meeting.cluster.nodes[stalled].engine.connected}
+
+
+@pytest.mark.parametrize(("is_killed", "seconds"), [(True, 0.5), (False, MAX_STALL_SECONDS)], ids=["killed", "hangs"])
+def test_media_node_that_does_not_return_from_a_stall_is_replaced(is_killed: bool, seconds: float) -> None:
+    meeting = Meeting("ab", "ab")
+    meeting.cluster.stall_loop("b")
+    meeting.leave_sockets_at("b")
+    meeting.watch(SILENCE_SECONDS + 1.0)
+    if is_killed:
+        meeting.cluster.kill("b", with_machine=True)
+    meeting.run(seconds)
+    assert meeting.people["b1"].is_connected("send", "a")
