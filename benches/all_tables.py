@@ -6,8 +6,6 @@
 A failed benchmark does not end the run. The output ends with the result and the duration of each benchmark.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import subprocess

@@ -3,8 +3,6 @@
 python -m benches.program bench-core OPTION…   # announces how long the target takes, and ends it if it takes too long
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -6,8 +6,6 @@
 Make runs this program before anything is installed, so it needs only the standard library.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Sequence
 from pathlib import Path

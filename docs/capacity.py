@@ -1,7 +1,5 @@
 """Calculation of the video table in docs/load-testing.md from its measured figures, so that no figure is stored twice."""
 
-from __future__ import annotations
-
 import re
 from math import ceil
 from pathlib import Path

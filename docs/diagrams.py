@@ -1,7 +1,5 @@
 """Class diagrams of design.md, as SVG files with a light and a dark theme (make docs)."""
 
-from __future__ import annotations
-
 import math
 from pathlib import Path
 from typing import Final, NamedTuple

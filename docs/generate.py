@@ -3,8 +3,6 @@
 A page shows a file of examples/ between the lines `<!-- examples/folder/name.py -->` and `<!-- /examples/folder/name.py -->`.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 import textwrap

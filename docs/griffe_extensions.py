@@ -1,7 +1,5 @@
 """Extensions of Griffe, which reads the source for the Python reference."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import griffe

@@ -3,8 +3,6 @@
 A row or sentence whose figures are missing is left out, because `make bench-page` replaces the tables one by one.
 """
 
-from __future__ import annotations
-
 import re
 import textwrap
 from collections.abc import Iterable

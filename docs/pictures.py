@@ -3,8 +3,6 @@
 The participants are drawn on a canvas, which replaces each camera.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from contextlib import AsyncExitStack

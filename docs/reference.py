@@ -3,8 +3,6 @@
 The packages, their names and the stable members of a node's classes are those that docs/building-on.md promises.
 """
 
-from __future__ import annotations
-
 import inspect
 import json
 import re

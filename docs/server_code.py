@@ -1,7 +1,5 @@
 """Generator of two modules of palaver.server (make docs): the TypedDicts from the node's Structs, and Admin from AsyncAdmin."""
 
-from __future__ import annotations
-
 import inspect
 import json
 import re

@@ -4,8 +4,6 @@ The pages are the Markdown files of the repository. Links work in both places: e
 file or a source file, gets a page on the website. reference.py adds the Python reference.
 """
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Generator of palaver/static_types.pyi (make docs), with which a type checker finds mistakes in an application."""
 
-from __future__ import annotations
-
 from itertools import groupby
 from typing import Final
 
@@ -16,7 +14,7 @@ _HEAD: Final = '''\
 
 from collections.abc import Mapping, Sequence
 from os import PathLike
-from typing import Any, ClassVar, Literal, Protocol, TypeAlias, TypedDict
+from typing import Any, ClassVar, Literal, Protocol, TypedDict
 
 from _typeshed import SupportsKeysAndGetItem
 from msgspec import Struct
@@ -30,16 +28,16 @@ class _AttrsClass(Protocol):
 class _PydanticModel(Protocol):
     def model_dump(self) -> object: ...
 
-MethodResult: TypeAlias = Mapping[Any, object] | Struct | _Dataclass | _AttrsClass | _PydanticModel | None
+type MethodResult = Mapping[Any, object] | Struct | _Dataclass | _AttrsClass | _PydanticModel | None
 
 class _AnyMapping(Protocol):
     def items(self) -> object: ...
 
-_Value: TypeAlias = float | PathLike[str] | Sequence[str] | Mapping[str, str]
+type _Value = float | PathLike[str] | Sequence[str] | Mapping[str, str]
 
 # mypy checks a dict display against the TypedDict. If that fails, mypy infers the display from the second type, and reports the
 # entry that does not fit. A dict that the program has built elsewhere passes as the third type, from which mypy infers nothing.
-SettingsDict: TypeAlias = _Settings | SupportsKeysAndGetItem[_SettingName, _Value] | _AnyMapping
+type SettingsDict = _Settings | SupportsKeysAndGetItem[_SettingName, _Value] | _AnyMapping
 '''
 
 _VALUE_TYPES: Final = {
@@ -64,10 +62,10 @@ def source() -> str:
     groups = {group: [*members] for group, members in groupby(settings, lambda setting: setting.group)}
     nested = "".join(f'"{group}": _{group.title()},' for group in groups)
     paths = "".join(f'"{setting.path}": {_value_type(setting)},' for setting in settings)
-    lines = [_HEAD, f"Reason: TypeAlias = Literal{[*REASONS]}"]
+    lines = [_HEAD, f"type Reason = Literal{[*REASONS]}"]
     for group, members in groups.items():
         lines.append(f"class _{group.title()}(TypedDict, total=False):")
         lines += [f"    {setting.name}: {_value_type(setting)}" for setting in members]
     lines.append(f'_Settings = TypedDict("_Settings", {{{nested}{paths}}}, total=False)')
-    lines.append(f"_SettingName: TypeAlias = Literal{[setting.path for setting in settings]}")
+    lines.append(f"type _SettingName = Literal{[setting.path for setting in settings]}")
     return "\n".join(lines) + "\n"

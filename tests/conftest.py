@@ -1,7 +1,5 @@
 """Settings and fixtures of all tests: Hypothesis with a seed and no time limits, Ctrl-C, logging, and a disk that can fail."""
 
-from __future__ import annotations
-
 import ast
 import gc
 import logging

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass
 from datetime import timedelta
 from pathlib import Path
-from typing import Any, Generic, TypedDict, TypeVar
+from typing import Any, TypedDict
 from uuid import uuid4
 
 import msgspec
@@ -15,7 +15,6 @@ import pydantic
 
 from palaver.app import App, Caller, Identity, LoginRequest, ProtocolError, RunningNode, embed
 
-T = TypeVar("T")
 app = App()
 
 
@@ -48,7 +47,7 @@ def errors() -> None:
     ProtocolError("quiz_closed")  # type: ignore[arg-type]
 
 
-class Returning(Generic[T]):
+class Returning[T]:
     async def method(self, node: RunningNode, caller: Caller) -> T:
         raise NotImplementedError
 

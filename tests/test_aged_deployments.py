@@ -3,8 +3,6 @@
 PALAVER_WHEEL may name a wheel for the single server, as in harness.deployment.installation.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

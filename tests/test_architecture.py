@@ -1,7 +1,5 @@
 """Rules for imports beyond the layers that `make lint` checks, and the accuracy of docs/architecture.md and docs/design.md."""
 
-from __future__ import annotations
-
 import ast
 import inspect
 import itertools

@@ -1,7 +1,5 @@
 """The manual's statements on capacity match the benchmark figures, and the presets of load tests match the documented load."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

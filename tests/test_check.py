@@ -1,7 +1,5 @@
 """The programs behind `make check` and `make soak`: the selection of tests for a change, the slices, and the summary of steps."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from functools import partial

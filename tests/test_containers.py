@@ -5,8 +5,6 @@ network, micromamba, and the Debian packages that harness/deployment/container_i
 tests/integration/deployment.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

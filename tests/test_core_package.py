@@ -4,8 +4,6 @@
 tests make a wheel from the library that `make tools` has compiled. The soak tests compile the package as a user does.
 """
 
-from __future__ import annotations
-
 import ast
 import os
 import re

@@ -3,8 +3,6 @@
 Other tests run the programs of the documentation (harness/programs/manual.py).
 """
 
-from __future__ import annotations
-
 import ast
 import importlib
 import re

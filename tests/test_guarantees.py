@@ -1,7 +1,5 @@
 """The lists and limits in docs/guarantees.md match the code. docs/internals/reliability.md names the tests of each guarantee."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,8 +1,6 @@
 """aiortc and av take a second to import and tens of megabytes: only media and bots pay for them, only NATS for its client,
 and only LiveKit's clients for protobuf."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -4,8 +4,6 @@ CI runs the first test with the source tree, and the step `installation` of `mak
 To add a feature, write a test with the marker `release`, the fixture `service`, and a room of its own.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

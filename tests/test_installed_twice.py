@@ -1,7 +1,5 @@
 """Releases up to 0.1.0 may be installed as `palaver`, later ones as `palaver-rtc`; pip takes them for different things."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import sysconfig

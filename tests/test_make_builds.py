@@ -4,8 +4,6 @@ The Makefile and the installer are the real ones. Scripts replace cargo, whose b
 environment.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -1,7 +1,5 @@
 """The dependencies with their licence notices, the installer behind `make setup`, and the workflow for GitHub."""
 
-from __future__ import annotations
-
 import ast
 import os
 import re

@@ -3,8 +3,6 @@
 integration/cli/test_readme_commands.py runs the README's commands, and browser/test_readme_page.py its web page.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """All files that carry the release version agree."""
 
-from __future__ import annotations
-
 import re
 import shutil
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The program behind `make release-check`, without its long steps, and the source folder of `make dist`."""
 
-from __future__ import annotations
-
 import os
 import re
 import tarfile

@@ -1,7 +1,5 @@
 """The documentation site builds with all pages, valid links and a search index."""
 
-from __future__ import annotations
-
 import dis
 import inspect
 import json

@@ -1,7 +1,5 @@
 """The division of tests into suites, their processes and repetitions, the failure of unexpected skips, and the lock files."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -4,8 +4,6 @@ PALAVER_PYTHON may name a Python with palaver installed: `make dist` and `make r
 they built. Otherwise the tests build a wheel.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

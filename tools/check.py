@@ -9,8 +9,6 @@ The tests always run on the working tree. tools/areas.toml has the areas. If the
 the most changed files run, and the last line names the others. The slow tests need root and the programs of .ci/run.
 """
 
-from __future__ import annotations
-
 import argparse
 import subprocess
 import sys
@@ -112,7 +110,7 @@ def area_of(path: str) -> str | None:
     parts = path.split("/")
     for name, area in AREAS.items():
         for pattern in (source.split("/") for source in area.sources):
-            if len(pattern) <= len(parts) and all(map(fnmatchcase, parts, pattern)):
+            if len(pattern) <= len(parts) and all(map(fnmatchcase, parts, pattern, strict=False)):
                 return name
     return None
 

@@ -6,8 +6,6 @@ Wheels are built with zig for an old C library, as manylinux requires, and suppo
 this machine are tested before the bills of materials are written: each has to work in an otherwise empty environment.
 """
 
-from __future__ import annotations
-
 import argparse
 import hashlib
 import os

@@ -7,8 +7,6 @@ times as long to compile as the core, so the first node runs without the engine.
 to running nodes, in engine.json.
 """
 
-from __future__ import annotations
-
 import argparse
 import fcntl
 import json

@@ -4,8 +4,6 @@ Every package gets the newest version that its manifest allows. No lock file nam
 Users of Palaver are not affected: `make run` and pip follow the ranges in pyproject.toml.
 """
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import sys

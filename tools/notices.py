@@ -4,8 +4,6 @@ The file is committed, so that every build of a wheel finds it and none needs a 
 file is out of date. The texts come from the crates' own packages, including the folders of bundled C code.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

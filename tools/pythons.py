@@ -1,7 +1,5 @@
 """Interpreters of the Python versions that the package supports. `python -m tools.pythons` prints the path of the newest."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

@@ -7,8 +7,6 @@ Before setting the version, the program adds the public names and the state file
 all later releases for compatibility with these files. This step needs the Python of `make tools`, and half a minute.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -7,8 +7,6 @@ A step that needs the wheels builds them first. A failed step does not end the c
 The check needs the network, root, and the programs that .ci/run installs.
 """
 
-from __future__ import annotations
-
 import argparse
 import platform
 import shutil

@@ -7,8 +7,6 @@
 A failed slice does not end the run. `make soak-list` runs before anything is installed, so it needs only the standard library.
 """
 
-from __future__ import annotations
-
 import argparse
 import runpy
 import sys

@@ -1,7 +1,5 @@
 """Runner of the steps of `make check`, `make soak` and `make release-check`."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import subprocess

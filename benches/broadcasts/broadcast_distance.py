@@ -3,8 +3,6 @@
 Each member runs this file in its namespace.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

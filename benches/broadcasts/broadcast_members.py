@@ -3,8 +3,6 @@
 Each process runs this file. Its parent names a subclass of `Member`, and then the methods that the process executes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import select
 import struct

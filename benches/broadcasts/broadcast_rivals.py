@@ -3,8 +3,6 @@
 The origin listens on loopback, and each reader connects to it. The readers block on their sockets, without an event loop.
 """
 
-from __future__ import annotations
-
 import json
 import socket
 import ssl

@@ -8,8 +8,6 @@
 A run fails if a member that keeps reading misses a message, or gets one twice or out of order.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack

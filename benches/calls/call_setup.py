@@ -5,8 +5,6 @@ make bench-calls ARGS="--earlier ../old/.venv/bin/python"   # compares with the 
 make bench-calls ARGS="--sizes 50 100 --protocols palaver --wait-size 0"
 """
 
-from __future__ import annotations
-
 import asyncio
 import multiprocessing
 import ssl
@@ -21,7 +19,7 @@ from io import StringIO
 from itertools import count
 from multiprocessing.connection import Connection
 from pathlib import Path
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from benches.common.gateway_tls import issue_certificate
 from benches.common.loaded_node import ADMIN_API, print_progress
@@ -49,7 +47,6 @@ HEAD: Final = ("", "total", "event loop", "media thread", "offers", "SDP", "earl
 BARS: Final = {(25, "palaver"): (0.2, 0.05), (25, "livekit"): (0.3, 0.05), (25, "livekit-two"): (0.3, 0.05)}
 """Bar and goal for the ratio of the CPU time to that of release 0.3.0, by size of the call and protocol."""
 
-T = TypeVar("T")
 _rooms = count()
 
 
@@ -163,7 +160,9 @@ def longest_wait(node: MeasuredNode, protocol: str, size: int) -> float:
         process.join()
 
 
-def in_turns(nodes: Sequence[MeasuredNode], rounds: int, measure: Callable[[MeasuredNode], T]) -> list[list[T] | str]:
+def in_turns[T](
+    nodes: Sequence[MeasuredNode], rounds: int, measure: Callable[[MeasuredNode], T]
+) -> list[list[T] | str]:
     """Measure the nodes in turns. Return the results of each node, or the reason why a call failed there."""
     results: list[list[T] | str] = [[] for _ in nodes]
     for _ in range(rounds):

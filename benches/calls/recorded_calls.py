@@ -7,8 +7,6 @@ Participants send real Opus and VP8 over loopback. Node and recorder share one c
 benchmark fails unless every participant's file decodes, and has the participant's tone and frames.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import random

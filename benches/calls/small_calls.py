@@ -7,8 +7,6 @@
 Real peer connections communicate over loopback: all threads of the nodes on one core, and the callers on the other.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

@@ -5,8 +5,6 @@ make bench-agents ARGS="--write"   # and puts it into docs/benchmarks/
 make bench-agents ARGS="--quick"   # one takeover of each kind, to check that the benchmark works
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -1,7 +1,5 @@
 """CPU quotas for threads and processes, by the cpu controller of cgroup v1 or v2 (Linux, sched-bwc.rst and cgroup-v2.rst)."""
 
-from __future__ import annotations
-
 import os
 import time
 from contextlib import suppress

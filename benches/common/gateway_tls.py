@@ -1,7 +1,5 @@
 """Certificate for the benchmarks with TLS, and the clients' options that trust it."""
 
-from __future__ import annotations
-
 import ssl
 from contextlib import ExitStack
 from functools import cache

@@ -1,7 +1,5 @@
 """Palaver node under load, with all features enabled, for the benchmarks."""
 
-from __future__ import annotations
-
 import os
 import secrets
 import ssl

@@ -4,8 +4,6 @@ The manual gets each figure with its baseline and their ratio, and the commit an
 guard against regressions, so they appear only with `--check-bars`, in the terminal and in the exit status.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import platform

@@ -9,8 +9,6 @@ Some conditions last as long as a process, such as its memory layout and the res
 are restarted several times (Kalibera and Jones, "Rigorous benchmarking in reasonable time", 2013, § 4).
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import time

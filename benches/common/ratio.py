@@ -3,8 +3,6 @@
 Readers can check such a ratio against the two columns of its table, and it never lies outside the range of the rounds' ratios.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from statistics import median

@@ -1,7 +1,5 @@
 """Server process on a core of its own, for the servers that are compared with Palaver."""
 
-from __future__ import annotations
-
 import os
 import socket
 import subprocess

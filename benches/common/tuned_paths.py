@@ -3,8 +3,6 @@
 The slower ways deliver the same results, so only the node's counters show that a figure describes one of them.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final

@@ -8,8 +8,6 @@
 Servers run on core 0 and the native load generator on core 1. The module `pairs` describes how ratios are measured.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys

@@ -6,8 +6,6 @@
 The clone has no compiled files. Packages and crates come from the caches of pip and cargo, or from their registries.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import resource

@@ -1,7 +1,5 @@
 """Memory of a session at the gateway: after traffic, with TLS, and for a client that never reads."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack
 from typing import Final

@@ -3,8 +3,6 @@
 A client connects with `/?id=N`. A message that begins with `{"to":"N"` goes to that client, and `{"to":"*"` to all others.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 from contextlib import ExitStack

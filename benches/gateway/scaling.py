@@ -1,7 +1,5 @@
 """Cost of a second worker and of a large room, each compared in alternating bursts with a node that lacks it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, closing, suppress
 

@@ -1,7 +1,5 @@
 """The two clusters that compare_cluster measures: palaver nodes and agents of Serf, each on a host of its own."""
 
-from __future__ import annotations
-
 import base64
 import os
 import shutil

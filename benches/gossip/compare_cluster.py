@@ -9,8 +9,6 @@ they detected the crash. The program needs root, ip and nft. Serf comes from Deb
 is measured.
 """
 
-from __future__ import annotations
-
 import argparse
 import subprocess
 import sys

@@ -4,8 +4,6 @@ Each member is a process on loopback. Both clusters run side by side, and get th
 because chitchat's keys belong to their members. A run fails unless every member ends with every value.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import subprocess

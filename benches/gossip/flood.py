@@ -6,8 +6,6 @@ A member in this process probes the native thread of a node fifty times a second
 signatures to the node, each with another key, from two hundred ports.
 """
 
-from __future__ import annotations
-
 import argparse
 import select
 import socket

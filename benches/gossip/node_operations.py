@@ -6,8 +6,6 @@
 The two sides of a ratio take turns. A figure is the CPU time of the calling thread, as the median of the rounds.
 """
 
-from __future__ import annotations
-
 import statistics
 import subprocess
 import sys

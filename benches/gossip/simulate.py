@@ -7,8 +7,6 @@ make sim ARGS=--report        # only the results so far
 Each result is stored in target/simulated, so an interrupted program continues where it stopped.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 A result is valid for the sources and the scenario that produced it.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import subprocess

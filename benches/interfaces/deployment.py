@@ -1,7 +1,5 @@
 """Real nodes with a stall meter, and the callers of their interfaces."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import signal
@@ -11,7 +9,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequen
 from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 from urllib.parse import quote
 from uuid import uuid4
 
@@ -32,8 +30,6 @@ from harness.processes.process import TOLERATES_STALLS, NodeProcess, write_setti
 from harness.processes.settings import KEY_ID
 from harness.programs.npm import node_command
 from palaver.cli.bench.server_process import ServerProcess
-
-T = TypeVar("T")
 
 SETTINGS: Final = """
 [gateway]
@@ -70,7 +66,7 @@ def new_name() -> str:
     return f"{uuid4()} Größenwahn/会議 №7"
 
 
-async def for_each(items: Iterable[T], action: Callable[[T], Awaitable[object]]) -> None:
+async def for_each[T](items: Iterable[T], action: Callable[[T], Awaitable[object]]) -> None:
     remaining = iter(items)
 
     async def work() -> None:

@@ -3,8 +3,6 @@
 follower.mjs does the same with the TypeScript client.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

@@ -7,8 +7,6 @@
 benches/interfaces/steps.py has the calls. The benchmark fails if one is refused, or if the node has one that is not listed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import resource
 import sys

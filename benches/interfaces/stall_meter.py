@@ -5,8 +5,6 @@
 SIGUSR2 starts the meter once the loop runs. FILE holds the longest stall as a double, which its reader resets.
 """
 
-from __future__ import annotations
-
 import asyncio
 import mmap
 import signal

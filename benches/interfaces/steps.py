@@ -1,7 +1,5 @@
 """Tables of the calls that the benchmark times, in their order. A step may use values that an earlier step has left."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Awaitable, Callable, Iterator

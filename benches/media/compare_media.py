@@ -10,8 +10,6 @@ Real servers and peer connections communicate over loopback: servers on core 0, 
 processor time where a server may use both cores. To add a part, write a function below and add its name to `PARTS`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

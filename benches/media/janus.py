@@ -1,7 +1,5 @@
 """Configuration of Janus from Debian's package (`program.fetch_package`), which listens on loopback only."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 

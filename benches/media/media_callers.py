@@ -1,7 +1,5 @@
 """Control of the native media clients of `make bench-media` (`rust/lab/callers`), which run in one process and report figures."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from subprocess import PIPE, Popen

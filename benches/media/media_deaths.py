@@ -1,7 +1,5 @@
 """Measurements of a killed node: one node owns a room, another forwards its media, and one of the two is killed."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager, redirect_stdout

@@ -3,8 +3,6 @@
 Git ignores the directory .peers, which has the other servers. Servers that this machine cannot install are skipped with a note.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections.abc import Callable

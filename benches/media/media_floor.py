@@ -1,7 +1,5 @@
 """The lower limit of the cost of a forwarded media packet, measured with `palaver-floor` (`rust/lab/callers`)."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import socket

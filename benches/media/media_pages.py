@@ -1,7 +1,5 @@
 """Two pages in Chromium: one sends a video with two simulcast layers, the other receives it several times and changes layers."""
 
-from __future__ import annotations
-
 from contextlib import AsyncExitStack
 from typing import Final
 

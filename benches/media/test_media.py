@@ -1,7 +1,5 @@
 """Test that runs the parts of `make bench-media` that need no browser and no cluster, with few callers."""
 
-from __future__ import annotations
-
 import pytest
 
 from benches.common.page import ROOT

@@ -6,8 +6,6 @@ make bench-turn ARGS="--write"   # and puts it into docs/benchmarks/
 A UDP socket that returns every packet takes the place of the media engine, which would cost more than either server.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import hashlib

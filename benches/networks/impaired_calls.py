@@ -4,8 +4,6 @@ All hosts are network namespaces without a route to the outside. A call costs li
 the videos are padded tiny pictures (peers/servers/clients/cameras), no frame is painted, and all speakers share one page.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import math

@@ -8,8 +8,6 @@
 | direct | sender ~~ viewer |
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import AsyncIterator, Mapping

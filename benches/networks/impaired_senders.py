@@ -1,7 +1,5 @@
 """Table of the senders of impaired_legs.py, and the commands of those that do not run in a page."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path

@@ -5,8 +5,6 @@
 The program answers each line of stdin with a `Sample` as JSON, and ends with stdin. All frames have the height 0.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

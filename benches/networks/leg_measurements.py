@@ -1,7 +1,5 @@
 """Measurements of poor_senders.py: the conditions of a leg, the figures of a call, and the scheduling of simultaneous calls."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import math

@@ -4,8 +4,6 @@ A call runs on a good link until all videos have their best layer. Then the link
 scenarios also measure the recovery afterwards. LiveKit's server is measured only if `livekit-server` is on the PATH.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import json

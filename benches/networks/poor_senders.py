@@ -9,8 +9,6 @@
 Needs root, ip, nft, a C compiler, Chromium, npm, and GStreamer as in docs/streaming.md.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys

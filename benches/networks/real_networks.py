@@ -12,8 +12,6 @@ network, calls in a partitioned cluster, and calls whose media node falls silent
 The program needs root, `ip`, `nft`, a C compiler, Chromium, Go and npm. The production cluster also needs systemd and nginx.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import shutil

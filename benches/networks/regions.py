@@ -7,8 +7,6 @@
 Nodes and clients run on hosts of their own (network namespaces). The program needs root, `ip`, `nft`, a C compiler and Chromium.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping

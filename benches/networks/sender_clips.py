@@ -1,7 +1,5 @@
 """Videos of the senders of impaired_legs.py. A swaying texture with sensor noise makes an encoder use its whole bitrate."""
 
-from __future__ import annotations
-
 import json
 import math
 from collections.abc import Iterator

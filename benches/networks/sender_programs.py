@@ -4,8 +4,6 @@ python -m benches.networks.sender_programs ffmpeg WHIP_URL CLIP
 python -m benches.networks.sender_programs python URL TOKEN ROOM
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import time

@@ -20,8 +20,6 @@ A row is in doubt if the generator or the machine was its limit, and a note belo
 only if all of its runs have succeeded, with the current release.
 """
 
-from __future__ import annotations
-
 import argparse
 import shutil
 import signal

@@ -1,7 +1,5 @@
 """Parts of `make bench-overload` that all cases share: nodes, a crowd of browser clients, and a monitor of the generator."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Case `loss` of `make bench-overload`: one of three busy nodes fails."""
 
-from __future__ import annotations
-
 import os
 import signal
 import time

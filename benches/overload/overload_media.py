@@ -1,7 +1,5 @@
 """Cases `media` and `stall` of `make bench-overload`: calls with packets on a full media thread, and at a stalled node."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """Case `rush` of `make bench-overload`: calls arrive at one node faster than the node can set them up."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """People in calls at one node, from as many load generators as the limit of open files requires."""
 
-from __future__ import annotations
-
 import multiprocessing
 import time
 from collections.abc import Callable

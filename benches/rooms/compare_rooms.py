@@ -8,8 +8,6 @@
 Real processes communicate over loopback: the nodes share core 0, and all clients are on core 1.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal
@@ -20,7 +18,7 @@ from contextlib import ExitStack
 from functools import partial
 from itertools import islice
 from statistics import median
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 import uvloop
 from msgspec.structs import replace
@@ -53,7 +51,6 @@ from palaver.cli.bench.results import latency_of
 from palaver.cli.bench.scenario import CallsStage, JoinsStage, RelayStage, Scenario
 from palaver.cli.bench.server_process import ServerProcess
 
-T = TypeVar("T")
 HOSTS: Final = ("127.0.0.1", "127.0.0.2", "127.0.0.3")
 ROOM_SIZE = 10
 EVENTS_PER_ROOM = 5
@@ -282,7 +279,7 @@ PARTS: dict[str, Callable[[WorkAmount], Iterator[Row]]] = {
 PUBLISHED: Final = ["killed"]
 
 
-def run(work: Coroutine[Any, Any, T]) -> T:
+def run[T](work: Coroutine[Any, Any, T]) -> T:
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         return runner.run(work)
 

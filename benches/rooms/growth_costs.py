@@ -4,8 +4,6 @@ make bench-growth                       # prints the table
 make bench-growth ARGS="--only stop"    # only the simulated stop of a machine
 """
 
-from __future__ import annotations
-
 import io
 import logging
 import sys

@@ -11,8 +11,6 @@ core and clients have another, except with --hold and --resume, where all proces
 the sides of a comparison take turns with new nodes.
 """
 
-from __future__ import annotations
-
 import argparse
 import math
 import os

@@ -4,8 +4,6 @@ make bench-records                                    # prints the table
 make bench-records EARLIER=../old/.venv/bin/python    # adds an earlier release
 """
 
-from __future__ import annotations
-
 import asyncio
 import io
 import re

@@ -7,8 +7,6 @@
 The program needs HAProxy. It fails if a bar is missed.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import shutil

@@ -1,7 +1,5 @@
 """Cluster of nodes under load, with rooms that a chosen node owns."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import ssl

@@ -5,8 +5,6 @@ Like palaver's SDKs, these clients keep their ticket and repeat requests that ha
 not notice that their own node is frozen.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 import ssl

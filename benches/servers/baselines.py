@@ -4,8 +4,6 @@ A figure is the processor time that Palaver takes for one operation. It is measu
 busy machine slows both, and only their ratio can be compared with other machines.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable, Iterator

@@ -10,8 +10,6 @@ The clients need Go, and the libraries' servers need Node.js and npm. The progra
 server refuses or closes a connection, or if a message does not arrive with its content and sender.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys

@@ -4,8 +4,6 @@ Costs are the CPU time of all processes of a deployment, which share one core. R
 core of its own. docs/benchmarks.md describes the method.
 """
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
@@ -15,7 +13,7 @@ from itertools import islice
 from math import inf
 from pathlib import Path
 from statistics import median
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from benches.common.loaded_node import PROGRAM, print_progress
 from benches.program import Skipped, WorkMissing, reason_of
@@ -78,8 +76,6 @@ LANES: Final = 12
 """Number of groups of rooms that the clients give equal shares of the messages in flight."""
 UNPACED: Final = 1_000_000
 """Leaves a second at which the clients never wait for the clock."""
-
-T = TypeVar("T")
 
 
 class Effort(NamedTuple):
@@ -192,7 +188,7 @@ class MachineRun:
         effort, calls = self.effort, self.effort.staying_calls
         with self._deployed("staying", self.machine.with_one_server_core()) as deployments:
 
-            def run_all(work: Callable[[Deployment], T]) -> dict[str, T]:
+            def run_all[T](work: Callable[[Deployment], T]) -> dict[str, T]:
                 return {name: run_named(name, work, deployment) for name, deployment in deployments.items()}
 
             time.sleep(effort.warm_up_seconds)
@@ -336,7 +332,7 @@ class MachineRun:
                 side = launcher.connect(servers, clients, *flags, servers.protocol, ",".join(servers.urls))
                 yield label, Deployment(servers, side)
 
-    def _take_turns(
+    def _take_turns[T](
         self, deployments: Mapping[str, Deployment], schedule: Sequence[Callable[[Deployment], T]]
     ) -> list[dict[str, list[T]]]:
         """Run the schedule in each round, and return the results of each of its steps.
@@ -366,7 +362,7 @@ def load_point(steps: Sequence[Step]) -> LoadPoint:
     )
 
 
-def run_named(name: str, work: Callable[..., T], *arguments: object) -> T:
+def run_named[T](name: str, work: Callable[..., T], *arguments: object) -> T:
     """Return the result of a deployment's work. Raise WorkMissing with the name of the deployment."""
     try:
         return work(*arguments)

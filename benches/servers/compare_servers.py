@@ -9,8 +9,6 @@ Centrifugo is built from its Go module unless it is on the PATH. LiveKit's serve
 PATH. The program exits with 1 if a server refuses a request, or if a message, event or track does not arrive.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys

@@ -1,7 +1,5 @@
 """Deployments of Palaver and Centrifugo on one or several cores, each with its clients."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Collection, Iterator, Mapping, Sequence

@@ -3,8 +3,6 @@
 All processes of a server share `SERVER_CORE`, and log to files in `PEERS`. The clients are peers/servers/clients/doors.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from contextlib import ExitStack

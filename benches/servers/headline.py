@@ -16,8 +16,6 @@ eight, and Centrifugo's cluster needs `redis-server`. The program names what it 
 request, if a message, event or track does not arrive, or if Palaver has not steered its sockets or not taken its fast path.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import shutil

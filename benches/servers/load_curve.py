@@ -1,7 +1,5 @@
 """Curves of delay against served rate, the highest rate of a curve within a bound of the delay, and their chart."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from statistics import median

@@ -1,7 +1,5 @@
 """Tables of `make bench`: the measurements of each deployment, their ratios, and the doubts about them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from math import inf
 from statistics import median

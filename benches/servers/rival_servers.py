@@ -3,8 +3,6 @@
 A server runs on `SERVER_CORE`, and its clients on `LOAD_CORE`. The clients are the Go programs in peers/servers/clients.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re
@@ -128,7 +126,7 @@ class Side:
             reply=json.loads(reply),
             seconds=seconds,
             cpu=self.cpu_seconds() - server_before,
-            main_thread_cpu=[*map(sub, self.main_thread_seconds(), main_threads)],
+            main_thread_cpu=[*map(sub, self.main_thread_seconds(), main_threads, strict=False)],
             client_load=client_load,
             foreign_load=foreign_load,
             memory=self.memory() - memory,

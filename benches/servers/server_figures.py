@@ -1,7 +1,5 @@
 """Figures of compare_servers: the measurements of each server, and the rows that follow from them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from statistics import median
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Nodes and their rivals, which take turns at the same commands of the clients in `rival_servers`."""
 
-from __future__ import annotations
-
 import shutil
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping

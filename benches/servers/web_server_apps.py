@@ -1,7 +1,5 @@
 """The two applications of `web_servers.py`, as factories for uvicorn. Each is mounted in Starlette, beside a route `/pid`."""
 
-from __future__ import annotations
-
 import os
 import sys
 from typing import Any, TypedDict

@@ -4,8 +4,6 @@ make bench-web                  # a minute; prints the table
 make bench-web ARGS="--write"   # and puts it into docs/benchmarks/
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """A room of clients without sockets, which benchmarks use to measure the handling of messages alone."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final
 

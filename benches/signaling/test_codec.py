@@ -1,7 +1,5 @@
 """Benchmarks of decoding a request and of encoding a reply or an event, as JSON and as MessagePack (pytest-benchmark)."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

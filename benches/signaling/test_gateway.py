@@ -3,8 +3,6 @@
 The kernel and the event loop are left out: the transport only counts writes and keeps the last one.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import struct

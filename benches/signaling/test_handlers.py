@@ -1,7 +1,5 @@
 """Benchmarks of the request handlers, from the encoded params to the decision, without sending a reply (pytest-benchmark)."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

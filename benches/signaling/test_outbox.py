@@ -1,7 +1,5 @@
 """Benchmarks of queueing messages for clients and of taking the messages for writing (pytest-benchmark)."""
 
-from __future__ import annotations
-
 import pytest
 from pytest_benchmark.fixture import BenchmarkFixture
 

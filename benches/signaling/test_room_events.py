@@ -1,7 +1,5 @@
 """Benchmarks of a room's events: recording one, sending one to all clients, and replaying missed events (pytest-benchmark)."""
 
-from __future__ import annotations
-
 import pytest
 from pytest_benchmark.fixture import BenchmarkFixture
 

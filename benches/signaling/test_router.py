@@ -1,7 +1,5 @@
 """Benchmarks of the admission of a decoded request and of the search for its handler (pytest-benchmark)."""
 
-from __future__ import annotations
-
 from msgspec import Raw
 from pytest_benchmark.fixture import BenchmarkFixture
 

@@ -5,8 +5,6 @@
 Goals: 12 µs for a relayed iceCandidate, 20 µs for a join into a room of 10.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

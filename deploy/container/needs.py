@@ -1,7 +1,5 @@
 """List of the requirements of the installed palaver, one per line: python needs.py "EXTRA …" "PACKAGE TO LEAVE OUT …"."""
 
-from __future__ import annotations
-
 import re
 import sys
 from importlib.metadata import requires

@@ -1,7 +1,5 @@
 """List of the installed Debian packages that none of the given packages needs: python3 surplus.py PACKAGE …"""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -10,8 +10,6 @@ PalaverError
     └── RequestRefused     error response of the node, with code, reason and data
 """
 
-from __future__ import annotations
-
 
 class PalaverError(Exception):
     """Base class of all errors that palaver raises deliberately."""

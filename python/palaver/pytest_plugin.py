@@ -1,7 +1,5 @@
 """Fixtures for the tests of an application. Every run of pytest loads this module, so the node is imported late."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 from os import PathLike
-from typing import Any, ClassVar, Literal, Protocol, TypeAlias, TypedDict
+from typing import Any, ClassVar, Literal, Protocol, TypedDict
 
 from _typeshed import SupportsKeysAndGetItem
 from msgspec import Struct
@@ -16,18 +16,18 @@ class _AttrsClass(Protocol):
 class _PydanticModel(Protocol):
     def model_dump(self) -> object: ...
 
-MethodResult: TypeAlias = Mapping[Any, object] | Struct | _Dataclass | _AttrsClass | _PydanticModel | None
+type MethodResult = Mapping[Any, object] | Struct | _Dataclass | _AttrsClass | _PydanticModel | None
 
 class _AnyMapping(Protocol):
     def items(self) -> object: ...
 
-_Value: TypeAlias = float | PathLike[str] | Sequence[str] | Mapping[str, str]
+type _Value = float | PathLike[str] | Sequence[str] | Mapping[str, str]
 
 # mypy checks a dict display against the TypedDict. If that fails, mypy infers the display from the second type, and reports the
 # entry that does not fit. A dict that the program has built elsewhere passes as the third type, from which mypy infers nothing.
-SettingsDict: TypeAlias = _Settings | SupportsKeysAndGetItem[_SettingName, _Value] | _AnyMapping
+type SettingsDict = _Settings | SupportsKeysAndGetItem[_SettingName, _Value] | _AnyMapping
 
-Reason: TypeAlias = Literal[
+type Reason = Literal[
     "parse_error",
     "invalid_request",
     "method_not_found",
@@ -505,7 +505,7 @@ _Settings = TypedDict(
     },
     total=False,
 )
-_SettingName: TypeAlias = Literal[
+type _SettingName = Literal[
     "node.name",
     "node.region",
     "node.state_dir",

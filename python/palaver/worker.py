@@ -13,8 +13,6 @@
 Any number of workers can register with the same name. If one of them fails, another worker continues its jobs.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging
@@ -29,7 +27,6 @@ from typing import Any, Final, Literal
 from palaver.client import Client, ClientError, Event
 from palaver.client.credentials import Token
 from palaver.server import make_token
-from palaver.timeouts import timeout_after
 
 __all__ = ["Job", "Worker", "run"]
 
@@ -305,7 +302,7 @@ class Worker:
                 await _send_report(client, jobs=jobs, free=max(0, self._max_jobs - jobs), offers=offers)
             await asyncio.sleep(MIN_REPORT_SECONDS)
             with contextlib.suppress(TimeoutError):
-                async with timeout_after(REPORT_SECONDS - MIN_REPORT_SECONDS):
+                async with asyncio.timeout(REPORT_SECONDS - MIN_REPORT_SECONDS):
                     await self._report_due.wait()
 
     async def _execute(self, job: Job) -> None:

@@ -1,7 +1,5 @@
 """The endpoint that the Autobahn suite talks to: the gateway with a handler that sends back what it gets."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

@@ -7,8 +7,6 @@ the suite, this says so and exits 0: our own frame tests cover the same rules in
 .autobahn/ of the checkout: the suite in lib/, its report in reports/index.html.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Accessibility checks of all pages with axe-core."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Callable
 from itertools import cycle
 from typing import Literal
@@ -23,7 +21,7 @@ SCREENS: tuple[dict[Scheme, ViewportSize], ...] = ({"light": PHONE, "dark": DESK
 """By turns from view to view: colours go by the scheme and places by the size, and each look takes half a second."""
 NO_DEVICES = """navigator.mediaDevices.getUserMedia = async () => { throw new DOMException("no", "NotFoundError"); }"""
 """Videos take the processor from everybody else, and have nothing to read."""
-Views = AsyncGenerator[tuple[str, Page], None]
+Views = AsyncGenerator[tuple[str, Page]]
 """One after the other, with a name."""
 SERIOUS = ("serious", "critical")
 LOOK = """async () => {

@@ -1,7 +1,5 @@
 """A static page of another origin that joins without a token."""
 
-from __future__ import annotations
-
 from aiohttp import web
 from aiohttp.test_utils import TestServer
 from playwright.async_api import Browser, Page, expect

@@ -1,7 +1,5 @@
 """The meeting page and `<palaver-call>` in a room with an audience."""
 
-from __future__ import annotations
-
 from playwright.async_api import expect
 
 from harness.browsers.meeting_page import ROOM, Meeting

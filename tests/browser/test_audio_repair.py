@@ -1,7 +1,5 @@
 """Repair of lost audio between Chromium and the Python client, which has no RED, in both directions."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

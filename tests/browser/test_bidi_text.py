@@ -1,7 +1,5 @@
 """Bidirectional control characters in names and messages do not reverse the surrounding text of a page."""
 
-from __future__ import annotations
-
 from contextlib import AsyncExitStack
 
 from playwright.async_api import Browser, Locator, expect

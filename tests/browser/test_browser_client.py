@@ -1,7 +1,5 @@
 """The client module on its own, in a page of a real node."""
 
-from __future__ import annotations
-
 import time
 from importlib.resources import files
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The tutorial docs/build-an-app.md: its commands, its files, and two participants who use the resulting app."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

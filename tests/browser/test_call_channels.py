@@ -1,7 +1,5 @@
 """Data channels between calls of the browser client."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from typing import Any

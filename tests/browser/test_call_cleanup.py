@@ -1,7 +1,5 @@
 """Calls that are closed, recreated or published to twice: no operation hangs and no connection leaks."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """The `<palaver-call>` element: preview, admission, call, chat and waiting guests."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from importlib.resources import files

@@ -1,7 +1,5 @@
 """A peer-to-peer call on the meeting page continues on the same connection without its node, until somebody ends it."""
 
-from __future__ import annotations
-
 import pytest
 from playwright.async_api import expect
 

@@ -1,7 +1,5 @@
 """The scenario `calls` of `palaver bench` has the traffic of real pages. After a failure, update `cli/bench/call_script.py`."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections import Counter, defaultdict

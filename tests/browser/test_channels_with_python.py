@@ -1,7 +1,5 @@
 """Channels between a page and the Python client, which implement the wire apart from one another."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import random

@@ -1,7 +1,5 @@
 """The classroom of the manual under `uvicorn --workers 4`."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -1,7 +1,5 @@
 """The operator's console: its stream of events over real HTTP, and its page in Chromium."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from typing import Any

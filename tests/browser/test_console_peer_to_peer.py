@@ -1,7 +1,5 @@
 """Console's view of a static page with data channels, and of the clients of PeerJS and y-webrtc."""
 
-from __future__ import annotations
-
 import asyncio
 
 from playwright.async_api import Browser, expect

@@ -1,7 +1,5 @@
 """People use the demo page in Chromium, against a real node with its real media node."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack
 from typing import Any, Literal

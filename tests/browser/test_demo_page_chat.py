@@ -1,7 +1,5 @@
 """Chat, speaker highlighting, raised hands and reactions on the demo page."""
 
-from __future__ import annotations
-
 from playwright.async_api import expect
 
 from harness.browsers.meeting_page import Meeting

@@ -1,7 +1,5 @@
 """Error messages of the demo page, in Chromium against a real node."""
 
-from __future__ import annotations
-
 import html
 import time
 

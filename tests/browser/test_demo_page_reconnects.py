@@ -1,7 +1,5 @@
 """The demo page loses its connection, its media path or its node, and gets them back: Chromium and a real node."""
 
-from __future__ import annotations
-
 from playwright.async_api import expect
 
 from harness.browsers.browser import (

@@ -1,7 +1,5 @@
 """`palaver dev --lan`: participants on the local network join by the printed links."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """The commands of docs/streaming.md with the real programs, watched in Chromium on the page of the same manual."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shlex

@@ -1,7 +1,5 @@
 """Browsers whose media get nowhere: what the guests read, and what the node tells its operator."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Behaviour in which Firefox differs from Chromium."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Calls between the meeting page of the first release and the current one."""
 
-from __future__ import annotations
-
 import mimetypes
 from subprocess import CalledProcessError
 

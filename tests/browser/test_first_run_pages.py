@@ -1,7 +1,5 @@
 """Pages at the node of a first `make run`, before and after its switch to the native media engine."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

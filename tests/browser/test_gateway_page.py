@@ -1,7 +1,5 @@
 """The meeting page at the gateway's port, without the side port and without a proxy."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import trustme

@@ -1,7 +1,5 @@
 """Browsers and other TLS libraries exchange messages with a gateway that terminates TLS, also after a move between workers."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

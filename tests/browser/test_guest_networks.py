@@ -3,8 +3,6 @@
 Anna is at home, and Ben is in the network of the test.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 import subprocess

@@ -4,8 +4,6 @@
 checks on a simulated clock that DTLS does not wait for the nomination of an address.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Invitation links: a host presses "Invite", and guests join with only a name."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import time

@@ -1,7 +1,5 @@
 """A meeting with more cameras and microphones than the connections of one browser can carry."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """`VideoConference` of @livekit/components-react works with the codec that the application chooses, and with encryption."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Pages with LiveKit's JavaScript SDK join rooms unchanged."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

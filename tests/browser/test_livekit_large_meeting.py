@@ -1,7 +1,5 @@
 """livekit-client in Chromium receives all tracks of a meeting of 100 on one connection."""
 
-from __future__ import annotations
-
 import pytest
 from playwright.async_api import Browser
 

@@ -1,7 +1,5 @@
 """Before the call: people look at themselves, choose their devices, and knock where a room is locked."""
 
-from __future__ import annotations
-
 import pytest
 from playwright.async_api import expect
 

@@ -1,7 +1,5 @@
 """Video of real senders whose link to the node loses packets. `make bench-senders` measures the freezes."""
 
-from __future__ import annotations
-
 from contextlib import AsyncExitStack
 from itertools import pairwise
 

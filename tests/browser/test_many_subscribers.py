@@ -1,7 +1,5 @@
 """Video for so many subscribers that the media engine sends each frame as one message, with padded packets."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Pages whose media node falls silent get another one. `make bench-networks` measures the pause."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """SDP offers of custom pages: unusable sections, simulcast, SVC, codecs and ICE restarts."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

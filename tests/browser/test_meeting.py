@@ -1,7 +1,5 @@
 """A complete meeting of three participants on the page, with a network outage and recovery."""
 
-from __future__ import annotations
-
 import pytest
 from playwright.async_api import expect
 

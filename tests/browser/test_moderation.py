@@ -1,7 +1,5 @@
 """The list of people on the page, and what a moderator does from there."""
 
-from __future__ import annotations
-
 from playwright.async_api import Locator, expect
 
 from harness.browsers.browser import Participant

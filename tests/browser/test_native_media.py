@@ -1,7 +1,5 @@
 """A meeting through the single port of the native media engine, with layers that fit each tile size and bandwidth."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from typing import Any

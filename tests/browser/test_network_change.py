@@ -1,7 +1,5 @@
 """Calls that move to another network: the session resumes, and media come back without a new connection."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path

@@ -5,8 +5,6 @@
 All three are hosts of their own. Nothing of the browser reaches the node but by the router's ports.
 """
 
-from __future__ import annotations
-
 import asyncio
 import urllib.request
 from collections.abc import Iterator

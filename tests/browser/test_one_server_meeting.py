@@ -3,8 +3,6 @@
 CI has a cheaper test of each part, such as integration/recording/test_recording_downloads.py.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The meeting page behind nginx and Apache, with the short configurations that the guides of other products give."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Loading of the meeting page over a high-latency link, and with files that fail to load."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any, Final
 from urllib.parse import urlsplit

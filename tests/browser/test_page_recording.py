@@ -1,7 +1,5 @@
 """Recording from the meeting page, with an indicator for all participants including late joiners, and the download."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import av

@@ -4,8 +4,6 @@ Both libraries have their default options, except for the server's address and t
 of their own, so y-webrtc cannot use a BroadcastChannel instead of WebRTC.
 """
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import time

@@ -1,7 +1,5 @@
 """Negotiation of a page's peer-to-peer call with pages and plain peers, also when descriptions are lost or unusable."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from typing import Any

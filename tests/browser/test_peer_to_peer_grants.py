@@ -1,7 +1,5 @@
 """Grants are enforced in peer-to-peer calls, also against modified clients."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from playwright.async_api import Browser

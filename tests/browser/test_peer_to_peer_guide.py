@@ -1,7 +1,5 @@
 """The programs of docs/peer-to-peer.md and docs/coming-from-peerjs.md, as static pages of another origin at `palaver dev`."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import re

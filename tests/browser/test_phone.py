@@ -1,7 +1,5 @@
 """The meeting page on small touch screens: what fits on them, held upright, on their side, and beside a keyboard."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import pytest

@@ -1,7 +1,5 @@
 """Peers that follow docs/writing-a-client.md with other WebRTC libraries call Palaver's clients, and are called by them."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

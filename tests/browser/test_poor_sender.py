@@ -1,7 +1,5 @@
 """A call in Chromium whose sender loses packets: the ratings, and the viewer's receive buffer."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

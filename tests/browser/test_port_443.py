@@ -5,8 +5,6 @@ the browser ── firewall ─┬─ a router ── the node's first address: 
                          └─ coturn, with TLS and a fixed user
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import AsyncExitStack
 from pathlib import Path

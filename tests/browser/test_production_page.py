@@ -1,7 +1,5 @@
 """The commands of docs/production.md, run unchanged on three machines and an operator's computer."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack

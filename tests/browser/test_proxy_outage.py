@@ -1,7 +1,5 @@
 """Pages keep their seats through outages of a proxy, although browsers delay WebSockets after failed ones."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
 from pathlib import Path

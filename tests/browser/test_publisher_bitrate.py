@@ -4,8 +4,6 @@ libwebrtc ignores transport-wide feedback for such an SSRC. Feedback to an arbit
 publisher, so each test has many.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Calls in React: the conference component, and the hooks for a call of one's own."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from urllib.parse import urlencode

@@ -1,7 +1,5 @@
 """The README's call in a web page, with the nodes that the README's commands start."""
 
-from __future__ import annotations
-
 import re
 import sys
 from pathlib import Path

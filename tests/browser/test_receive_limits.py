@@ -1,7 +1,5 @@
 """What our clients receive in a meeting of 100, and beyond the limits of a node."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -3,8 +3,6 @@
 `make bench-regions` measures the delay, and the traffic between the nodes.
 """
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

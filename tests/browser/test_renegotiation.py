@@ -3,8 +3,6 @@
 The participants are those of harness/browsers/renegotiating_call.js. Everybody receives all tracks of the two others.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """The meeting page follows the admin API to another room, and receives only the tracks that the server leaves it."""
 
-from __future__ import annotations
-
 import asyncio
 
 from playwright.async_api import expect

@@ -1,7 +1,5 @@
 """A call between pages at different nodes continues when nodes are killed, and each page shows its connection state."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 from pathlib import Path

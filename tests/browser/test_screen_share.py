@@ -1,7 +1,5 @@
 """A screen is shared over the media node, ended, and shared again; test_meeting.py does it from peer to peer."""
 
-from __future__ import annotations
-
 import asyncio
 
 from playwright.async_api import expect

@@ -1,7 +1,5 @@
 """Our clients send few and small offers. Where a test is about gathering changes, time stands still until it ends that."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from typing import Any

@@ -1,7 +1,5 @@
 """A level meter that a page draws from `activeSpeakers` moves in a peer-to-peer call, without more reports to the node."""
 
-from __future__ import annotations
-
 import pytest
 
 from harness.browsers.meeting_page import Meeting

@@ -1,7 +1,5 @@
 """A browser stands still, as in a sleeping laptop, and sends nothing when it wakes up: Chromium and a real node."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """The first tap on a phone whose browser plays no sound before a user activation."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """With workers and TLS, the meeting page and the Python client take the cheap paths, as the node's counters show."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import trustme

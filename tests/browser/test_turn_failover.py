@@ -1,7 +1,5 @@
 """Calls through the built-in TURN server continue at another node of a cluster."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

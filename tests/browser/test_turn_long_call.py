@@ -3,8 +3,6 @@
 The environment variable `TEST_CALL_MINUTES` shortens the calls.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import time

@@ -1,7 +1,5 @@
 """A page of another origin that joins no room, and relays a data channel with the servers of /ice-servers."""
 
-from __future__ import annotations
-
 from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 from playwright.async_api import Browser

@@ -1,7 +1,5 @@
 """User preferences during a call: devices, keyboard shortcuts, sounds, language and picture-in-picture."""
 
-from __future__ import annotations
-
 import pytest
 from playwright.async_api import expect
 

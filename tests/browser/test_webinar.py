@@ -1,7 +1,5 @@
 """Webinars on the meeting page."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """WHIP and WHEP clients of other makers, in pages of another origin."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """The page and the Python client in one room: two implementations, written apart from one another."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

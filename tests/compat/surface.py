@@ -5,8 +5,6 @@ today's product against these files. `python tests/compat/surface.py` adds the l
 tools/release.py runs that command after each release.
 """
 
-from __future__ import annotations
-
 import ast
 import importlib
 import inspect
@@ -86,7 +84,7 @@ def _taken(value: Any) -> str:
     """The parameters, as a `def` has them; a default is shown as 0, and types are left out."""
     try:
         signature = inspect.signature(value)
-    except (TypeError, ValueError, NameError):  # no signature, or one with a type that only type checkers import
+    except TypeError, ValueError, NameError:  # no signature, or one with a type that only type checkers import
         return ""
     parameters = [
         each.replace(

@@ -1,7 +1,5 @@
 """The rule that selects the black-box tests of the last release."""
 
-from __future__ import annotations
-
 import pytest
 
 from harness.releases.black_box import SourceFile, public_names

@@ -1,7 +1,5 @@
 """Each method in the diagram of the handlers is the one that the router calls, and has its effect."""
 
-from __future__ import annotations
-
 import inspect
 import logging
 import re

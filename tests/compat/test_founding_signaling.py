@@ -1,7 +1,5 @@
 """The gateway and signaling classes of docs/design.md work with the arguments that docs/building-on.md promises."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import json

@@ -3,8 +3,6 @@
 CI runs a sample of each kind, and the soak suite runs all of them. last_release_exceptions.toml lists the tests that fail.
 """
 
-from __future__ import annotations
-
 import tomllib
 from collections.abc import Sequence
 from pathlib import Path

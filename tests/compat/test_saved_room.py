@@ -1,7 +1,5 @@
 """Rooms that earlier releases saved or locked reopen whole. Releases before 0.4 stored neither; see write_saved_room.py."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import msgspec

@@ -3,8 +3,6 @@
 `STORED_FILES` has a row for each kind of file, with what happens to one of a newer release and to a damaged one.
 """
 
-from __future__ import annotations
-
 import errno
 import json
 import os
@@ -50,7 +48,7 @@ from palaver.recording import part_folder
 from palaver.recording.recording_folder import RecordingFolder, read_index, read_scenes
 from palaver.recording.retention import sweep
 from palaver.recording.upload import read_progress
-from palaver.records.ledger import SqliteLedger
+from palaver.records.ledger import SqliteBanStorage
 from palaver.settings import ClusterSettings, RecordingSettings
 from palaver.settings.domain import SECRET_PATHS, read_or_create_secret
 from palaver.settings.keys import dev_keys
@@ -119,7 +117,7 @@ def test_what_commands_keep_is_read(written: Any, tmp_path: Path) -> None:
 
 
 def test_revocations_are_read(written: Any, tmp_path: Path) -> None:
-    ledger = SqliteLedger(tmp_path / "node" / "rulings.sqlite")
+    ledger = SqliteBanStorage(tmp_path / "node" / "rulings.sqlite")
     try:
         found = sorted((ruling.kind, ruling.identity) for ruling in ledger.load())
     finally:
@@ -492,7 +490,7 @@ async def test_doctor_reports_a_truncated_file(name: str, share: float, state: P
 
 
 async def test_doctor_reads_a_database_that_is_in_use(tmp_path: Path) -> None:
-    with closing(SqliteLedger(tmp_path / "rulings.sqlite")) as ledger:
+    with closing(SqliteBanStorage(tmp_path / "rulings.sqlite")) as ledger:
         assert await errors_of_doctor(tmp_path) == []
         ledger.database.execute("PRAGMA user_version = 99")
         (error,) = await errors_of_doctor(tmp_path)

@@ -4,8 +4,6 @@
 be needed. docs/building-on.md promises this.
 """
 
-from __future__ import annotations
-
 import ast
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """Formats in which voters store and send their log, and files that they cannot read."""
 
-from __future__ import annotations
-
 import json
 import logging
 import shutil

@@ -5,8 +5,6 @@ file is what the first release wrote; test_state.py opens a copy. Further argume
 existing folder.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import shutil

@@ -4,8 +4,6 @@ PYTHONPATH=RELEASE/tests RELEASE/.venv/bin/python RELEASE/tests/compat/write_vot
     > tests/compat/voter-formats/VERSION.json
 """
 
-from __future__ import annotations
-
 import json
 from unittest.mock import patch
 

@@ -1,7 +1,5 @@
 """What several files of tests begin with."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Callable, Iterator

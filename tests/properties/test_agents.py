@@ -1,7 +1,5 @@
 """Laws of jobs for agents, over random histories of workers and nodes that die, freeze and return."""
 
-from __future__ import annotations
-
 import pytest
 
 from harness.histories.takeover import drain

@@ -1,7 +1,5 @@
 """Ban records converge at all nodes, in any order of delivery."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

@@ -7,8 +7,6 @@ Rounds of the census follow each other closely, some links are slow, and clocks 
 - A reopened room has an epoch above the epochs and fencing numbers of the closed rooms with its name.
 """
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from collections.abc import Callable, Sequence

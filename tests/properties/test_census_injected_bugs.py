@@ -5,8 +5,6 @@ A change of the protocol or of the histories may need other seeds. This command 
     PYTHONPATH=tests .venv/bin/python tests/properties/test_census_injected_bugs.py
 """
 
-from __future__ import annotations
-
 import inspect
 import sys
 import textwrap

@@ -1,7 +1,5 @@
 """Streams of the Python client's channels on a model of data channels that are replaced, lose frames or carry garbage."""
 
-from __future__ import annotations
-
 import random
 from collections import deque
 

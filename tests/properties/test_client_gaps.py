@@ -1,7 +1,5 @@
 """Order of calls, and reports of lost messages, after a gap in a receiver's events."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing
 

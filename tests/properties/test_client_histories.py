@@ -3,8 +3,6 @@
 `python tests/soak/client_histories.py --seed N` prints the history of a seed.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from pathlib import Path

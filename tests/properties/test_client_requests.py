@@ -1,7 +1,5 @@
 """Order and size of the requests of both shipped clients, with a simulated node that has the default limits."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing
 

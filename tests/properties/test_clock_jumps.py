@@ -3,8 +3,6 @@
 Afterwards the later write wins, nothing acknowledged is missing, and nobody is locked out for longer than was asked.
 """
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Mutation tests: known bugs of similar systems are injected one by one, and the cluster histories must detect each."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

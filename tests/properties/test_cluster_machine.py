@@ -5,8 +5,6 @@ reconnects in time, it resumes and gets every event once and in order. The invar
 hold after every step. During a partition they hold on each side, and afterwards for the whole cluster.
 """
 
-from __future__ import annotations
-
 import contextlib
 import random
 from collections import Counter

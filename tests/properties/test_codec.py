@@ -1,7 +1,5 @@
 """Properties of the codec: arbitrary bytes are decoded or rejected with a documented error, and messages round-trip."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """FailureDetector, GossipBackoff, GossipStrategy and RateLimit, compared with naive Python models."""
 
-from __future__ import annotations
-
 import itertools
 import math
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """The parsers of the doors agree with Protobuf's on valid input, and refuse all other input with their own errors."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import gzip

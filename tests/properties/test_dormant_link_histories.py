@@ -1,7 +1,5 @@
 """Rooms in clusters with dormant links: the judged histories, and the time until a silent owner is replaced."""
 
-from __future__ import annotations
-
 import pytest
 
 from harness.histories.history_judge import judge

@@ -3,8 +3,6 @@
 The test sees only the protocol. After each step, the host reads the roles in the room, and asks whether each token would enter.
 """
 
-from __future__ import annotations
-
 import random
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """An event reaches exactly the sessions that may see it, on each delivery path: by name, by subscription or by broadcast."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 

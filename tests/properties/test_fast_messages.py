@@ -1,7 +1,5 @@
 """The fast and the slow path of room messages give the same bytes, log, reply caches, webhook events, counters and charges."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from itertools import product

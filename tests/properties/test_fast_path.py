@@ -1,7 +1,5 @@
 """Relayed messages arrive once and in order, for any chunking of the bytes and any interleaved requests."""
 
-from __future__ import annotations
-
 import itertools
 import json
 from typing import Any

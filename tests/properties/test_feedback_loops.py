@@ -3,8 +3,6 @@
 The nodes' processors are slow, so that few people load them as thousands load a real core.
 """
 
-from __future__ import annotations
-
 import math
 import random
 

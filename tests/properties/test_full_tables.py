@@ -1,7 +1,5 @@
 """The tests of the guarantees, run once more with every table of ended records at its limit."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Laws of the gateway: any bytes are accepted or refused with a documented code, however they are cut."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -3,8 +3,6 @@
 `python tests/soak/histories.py --seed N` prints the history of a seed, and `make soak-histories` checks thousands.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection
 from itertools import permutations

@@ -3,8 +3,6 @@
 No test depends on one seed. Each names an ordinary fault and cluster, in which at least half of the seeds must show the bug.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, NamedTuple, NoReturn
 

@@ -1,7 +1,5 @@
 """Random histories of one node, in which no timeout, reload, stop or crash changes what was decided or lets a stranger in."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

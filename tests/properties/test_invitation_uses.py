@@ -1,7 +1,5 @@
 """An invitation admits exactly its number of guests, across nodes, repeated joins and node failures."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

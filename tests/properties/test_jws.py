@@ -1,7 +1,5 @@
 """Token splitting, compared with the JWT library."""
 
-from __future__ import annotations
-
 import json
 from base64 import urlsafe_b64encode
 from typing import Any
@@ -28,7 +26,7 @@ tokens = st.lists(segments, min_size=1, max_size=4).map(b".".join)
 def outcome(read: Any, token: bytes) -> TokenParts | str:
     try:
         return read(token)  # type: ignore[no-any-return]
-    except (jwt.PyJWTError, ValueError, RecursionError):
+    except jwt.PyJWTError, ValueError, RecursionError:
         return "refused"
 
 

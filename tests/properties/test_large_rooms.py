@@ -4,8 +4,6 @@ Every client must get each message once and in order, and must know each peer th
 the chain of `prev` and `seq` themselves.
 """
 
-from __future__ import annotations
-
 import contextlib
 import random
 from collections import Counter

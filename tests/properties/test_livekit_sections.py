@@ -1,7 +1,5 @@
 """A LiveKit client shows all tracks of the room and no others, in whatever order tracks, requests and offers cross."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter, deque
 

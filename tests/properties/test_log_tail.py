@@ -1,7 +1,5 @@
 """EventLogTail, compared with a deque as its model."""
 
-from __future__ import annotations
-
 from collections import deque
 from typing import Any
 

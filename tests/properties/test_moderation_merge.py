@@ -1,7 +1,5 @@
 """Merge of decisions after a partition: the table is a CRDT, and of two rival locks the stricter one stays."""
 
-from __future__ import annotations
-
 from functools import reduce
 from itertools import permutations
 

@@ -1,7 +1,5 @@
 """The media engine answers any mutated SDP offer, or rejects it with a reason."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from ipaddress import ip_address
 from itertools import count

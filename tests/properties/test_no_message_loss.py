@@ -4,8 +4,6 @@ A node stalls for as long as a live migration or a snapshot of its machine takes
 both directions, while clients at all nodes send messages. `make soak-rooms` runs thousands of these histories.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterable
 

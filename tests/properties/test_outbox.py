@@ -1,7 +1,5 @@
 """Outbox on real sockets, compared with a list as its model."""
 
-from __future__ import annotations
-
 import gc
 import os
 import resource

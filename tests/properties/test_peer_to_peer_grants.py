@@ -1,7 +1,5 @@
 """Relayed peer-to-peer SDP is narrowed to the grants and roles of both peers."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from hypothesis import example, given

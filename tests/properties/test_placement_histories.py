@@ -4,8 +4,6 @@ Nodes disagree about who should own each room, so claims race. Each room must st
 may be refused.
 """
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -5,8 +5,6 @@ server says, caps are exact, no object outlives its owner, and nobody's role ris
 Before every message a successor is made of the room's records, and has to say what the first plane says.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Any
 

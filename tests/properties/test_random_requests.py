@@ -1,7 +1,5 @@
 """Random client requests while nodes start and stop: each is answered, events arrive once and in order, and no state leaks."""
 
-from __future__ import annotations
-
 import logging
 import random
 from typing import Any

@@ -1,7 +1,5 @@
 """The delivery queue tells a receiver's refusals from its outages, in virtual time."""
 
-from __future__ import annotations
-
 import random
 from collections import deque
 

@@ -1,7 +1,5 @@
 """RelayReplicationQueue: a replica that gets relays immediately and other events later matches the owner's log."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

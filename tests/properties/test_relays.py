@@ -1,7 +1,5 @@
 """The fast and the slow path of relays and heartbeats give the same replies, events, log, counters and charges."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 import pytest

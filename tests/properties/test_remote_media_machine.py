@@ -3,8 +3,6 @@
 After every fault, all participants receive each other's video within seconds, and departed participants leave no state.
 """
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 

@@ -1,7 +1,5 @@
 """The signaling tests of calls, run with every client at a different node than the owner of its room."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Comparison of replicas with their owners' snapshots in random histories, which finds a missing `mark_changed`."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from contextlib import suppress

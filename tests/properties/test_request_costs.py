@@ -3,8 +3,6 @@
 The requests are listed in `harness.inputs.crowd`. A new method, or a new list in its params, fails until it is added there.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

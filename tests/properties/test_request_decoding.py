@@ -1,7 +1,5 @@
 """Single-pass decoding of a request agrees with the slow path for any input."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from typing import Any

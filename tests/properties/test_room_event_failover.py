@@ -1,7 +1,5 @@
 """The events of a room stay complete for a receiver while the room's nodes are killed or drained."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from itertools import pairwise

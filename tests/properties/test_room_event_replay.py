@@ -1,7 +1,5 @@
 """The events of a room are complete: replaying them reproduces the state of the room."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from typing import Any

@@ -1,7 +1,5 @@
 """The SDP check agrees with the rule read line by line, whatever the text."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Workers that share a file keep the latest version of each entry, whichever writes are late, fail or die with their worker."""
 
-from __future__ import annotations
-
 import random
 import time
 from contextlib import ExitStack, closing

@@ -1,7 +1,5 @@
 """Sender and receiver replace lone surrogates in the same way."""
 
-from __future__ import annotations
-
 import json
 
 import msgspec

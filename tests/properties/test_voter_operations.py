@@ -1,7 +1,5 @@
 """A lease has one holder while machines are stopped, rebuilt, restored and cut off in quick succession."""
 
-from __future__ import annotations
-
 import math
 import random
 

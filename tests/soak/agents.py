@@ -6,8 +6,6 @@
 Nodes and workers run in separate processes. The program exits with 1 and prints the reasons if a check failed.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import random

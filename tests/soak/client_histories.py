@@ -4,8 +4,6 @@ python tests/soak/client_histories.py --count 1000              # prints the fir
 python tests/soak/client_histories.py --seed 7 --client python  # prints one history
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 from pathlib import Path

@@ -6,8 +6,6 @@
 The node has a process of its own with a cap on its memory. The program exits with 1 and prints the reasons if a check failed.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import contextlib

@@ -11,8 +11,6 @@ judge has used each excuse. It exits with 1 after a violation.
 To repeat a seed, pass the same options that choose the cluster and the faults.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import io

@@ -4,8 +4,6 @@ Each of two senders flashes and beeps every ten seconds. One has a fast micropho
 packets pass through the recorder's timeline and files on a simulated clock, with jitter and audio loss.
 """
 
-from __future__ import annotations
-
 import argparse
 import heapq
 import json

@@ -10,8 +10,6 @@ Needs root, `ip`, `nft`, `nats-server`, `cc`, and helm or Go. A seed fixes the c
 A sequence with a violation keeps its history, logs and disks, and the program then exits with 1.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import shutil

@@ -8,8 +8,6 @@ end, no media file may remain on the disk. The test needs root, systemd, nftable
 The program exits with 1 and prints the reasons if a check failed. It then keeps the node's log.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import compileall

@@ -11,8 +11,6 @@ cluster with regions and full nodes. In the last, rooms open, move and close dur
 The program prints each failed seed with the command that repeats it, and exits with 1 if there was one.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 import traceback

@@ -7,8 +7,6 @@ The node has a process of its own, so that its memory can be measured. The progr
 failed.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import json

@@ -1,7 +1,5 @@
 """Test of the manual's Pipecat agent with the real package, whose 750 MB are too many for CI (`make soak-pipecat`)."""
 
-from __future__ import annotations
-
 import array
 import asyncio
 import contextlib

@@ -6,8 +6,6 @@
 `make upgrade-test` runs these tests. `EARLIER_CORE=…/bin/python` names an existing build of the earlier release.
 """
 
-from __future__ import annotations
-
 import ast
 import os
 import subprocess

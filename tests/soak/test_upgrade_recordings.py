@@ -5,8 +5,6 @@
 The test is part of `make soak-builds`, because building the earlier release takes minutes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

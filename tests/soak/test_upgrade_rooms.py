@@ -6,8 +6,6 @@
 `make upgrade-test` runs these tests, which take too long for CI.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections import Counter

@@ -3,8 +3,6 @@
 Participants join in the order in which a test names them. A file whose tests need other settings has a `stage` of its own.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Exceptions cross process boundaries, as in multiprocessing and task queues."""
 
-from __future__ import annotations
-
 import inspect
 import pickle
 from urllib.error import URLError

@@ -1,7 +1,5 @@
 """Lazy imports of heavy dependencies."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

@@ -3,8 +3,6 @@
 Connects with /?id=N; a message is for its field `to`. No TLS, no fragments, no limits, no checks. Prints its port.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

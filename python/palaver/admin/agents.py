@@ -1,7 +1,5 @@
 """Admin operations for the agents of a room."""
 
-from __future__ import annotations
-
 from typing import Annotated, Final, Literal
 
 from msgspec import Meta

@@ -1,13 +1,11 @@
 """Execution of admin operations: at this node, at the node that owns the room, or at all nodes for cluster-wide lists."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from bisect import bisect_right
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 from msgspec.structs import replace
@@ -112,9 +110,6 @@ class AdminApi:
         return response
 
 
-Page = TypeVar("Page", RoomPage, SessionPage)
-
-
 class RequestForwarder:
     """Forwarder of admin requests to the owner of a room, or to all nodes for a cluster-wide list."""
 
@@ -164,7 +159,9 @@ class RequestForwarder:
         nodes = [node for node, _ in responses]
         if share < limit:
             ids = sorted({entry.id for page in (own[1], *pages) if page is not None for entry in _entries(page)})
-            pages = await asyncio.gather(*map(partial(self._extend_page, request, ids, limit), nodes, pages))
+            pages = await asyncio.gather(
+                *map(partial(self._extend_page, request, ids, limit), nodes, pages, strict=False)
+            )
         answers = [own, *zip(nodes, pages, strict=True)]
         unresponsive = [node for node, page in answers if page is None]
         running = self._nodes.other_nodes() if unresponsive else []
@@ -245,12 +242,12 @@ def _with_query(request: AdminRequest, **parameters: str) -> bytes:
     return replace(request, query=request.query | parameters).encode()
 
 
-def _entries(page: Page) -> list[Any]:
+def _entries[Page: (RoomPage, SessionPage)](page: Page) -> list[Any]:
     entries: list[Any] = getattr(page, page.__struct_fields__[0])
     return entries
 
 
-def merge_pages(
+def merge_pages[Page: (RoomPage, SessionPage)](
     pages: list[tuple[NodeRef, Page]], unresponsive: list[NodeRef], limit: int, order: Order = "name"
 ) -> Page:
     """Merge the pages of several nodes into one. Each node must have returned its first entries after the same cursor."""

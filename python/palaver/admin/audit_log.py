@@ -1,7 +1,5 @@
 """Audit log: one entry for each admin operation that changes something, with its target and the operator's address."""
 
-from __future__ import annotations
-
 import logging
 from typing import Any, Final
 

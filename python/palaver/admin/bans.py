@@ -1,7 +1,5 @@
 """Admin operations for bans."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from typing import Final

@@ -5,8 +5,6 @@ the token's room. A token with an identity belongs to a person, who is subject t
 server API must have checked the token's grants.
 """
 
-from __future__ import annotations
-
 from typing import TypeGuard
 
 from msgspec.structs import replace

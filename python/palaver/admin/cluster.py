@@ -1,7 +1,5 @@
 """Admin operations for the cluster."""
 
-from __future__ import annotations
-
 import base64
 from typing import Protocol
 

@@ -1,7 +1,5 @@
 """Interface through which the admin API reaches the other nodes of the cluster, implemented in node/admin_nodes.py."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, Protocol
 

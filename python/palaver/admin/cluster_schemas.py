@@ -1,7 +1,5 @@
 """Requests and responses of the admin API about the cluster."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any, Literal
 
 from msgspec import Meta

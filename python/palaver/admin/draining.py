@@ -1,7 +1,5 @@
 """Admin operations that start and cancel a drain, which moves a node's clients to other nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Protocol
 

@@ -1,7 +1,5 @@
 """Room events of this node or the whole cluster, encoded as server-sent events (HTML Standard § 9.2) for one HTTP client."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
@@ -45,7 +43,7 @@ class EventFeed:
         self._poll_delay = 0.0
         """Delay before the next request to the other nodes, in seconds."""
 
-    async def run(self) -> AsyncGenerator[bytes, None]:
+    async def run(self) -> AsyncGenerator[bytes]:
         """Yield the bytes of the stream forever. An idle stream yields an empty chunk each second, to detect disconnects."""
         clock = asyncio.get_running_loop().time
         last_sent_at = -math.inf

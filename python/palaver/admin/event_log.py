@@ -1,7 +1,5 @@
 """Interface to this node's journal of room events, and reading of the events after a stream position."""
 
-from __future__ import annotations
-
 from typing import Final, Protocol
 
 from msgspec import Raw

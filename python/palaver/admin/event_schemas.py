@@ -1,7 +1,5 @@
 """Requests and responses of the admin API about room events."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from msgspec import Meta, Raw, field

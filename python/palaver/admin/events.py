@@ -1,10 +1,8 @@
 """Admin operations that return or stream room events."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Mapping
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 from msgspec.structs import replace
@@ -24,8 +22,6 @@ from palaver.rooms.room import Room
 
 LIST_NEW_EVENTS: Final = "listNews"
 GET_STORED_LOG: Final = "getKeptLog"
-
-T = TypeVar("T")
 
 
 class EventsApi:
@@ -60,7 +56,7 @@ class EventsApi:
         after = rows[-1][0] if rows else call.query.after
         return EventPage([msgspec.json.decode(body, type=WebhookEvent) for _, body in rows], after, oldest)
 
-    def stream(self, call: OperationCall) -> AsyncGenerator[bytes, None]:
+    def stream(self, call: OperationCall) -> AsyncGenerator[bytes]:
         ask_others = partial(self._ask_others, LIST_NEW_EVENTS, {}, kind=EventPollReply)
         wants_others = call.query.cluster and self._nodes is not None
         own = NodeRef(SINGLE_NODE, "") if self._nodes is None else self._nodes.this_node()
@@ -150,7 +146,7 @@ class EventsApi:
         replies = await self._ask_others(GET_STORED_LOG, {"room": room}, query, RoomLog)
         return [log for _, log in replies if log is not None]
 
-    async def _ask_others(
+    async def _ask_others[T](
         self, operation: str, path: dict[str, str], query: StreamQuery | RoomLogQuery, kind: type[T]
     ) -> list[tuple[NodeRef, T | None]]:
         """Send a request to all other nodes. A result is None if the node does not respond or cannot answer."""

@@ -1,7 +1,5 @@
 """Admin operations for invitations. The room need not be open."""
 
-from __future__ import annotations
-
 from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.schemas import InvitationBody
 from palaver.protocol.methods.invitation import Invitation, InvitationList, RevokeInvitationResult

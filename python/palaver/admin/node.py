@@ -1,7 +1,5 @@
 """Admin operations that report the settings and health of this node, and the version, clock and load of all nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Annotated, Any
 

@@ -1,11 +1,9 @@
 """List of a cluster's open rooms, for server APIs that have no pages and cannot mark a list as partial."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Set
 from itertools import islice
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -16,8 +14,6 @@ from palaver.admin.rooms import ONLY_OPEN
 from palaver.admin.schemas import NodeRef, RoomPage, RoomView
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.types import Params
-
-T = TypeVar("T")
 
 MAX_LOOKUPS: Final = 100
 """Maximum number of rooms that are requested from their owners at once. More names are picked from the full list."""
@@ -112,7 +108,7 @@ def _incomplete_list(source: str) -> ProtocolError:
     return ProtocolError("unavailable", f"the list would be incomplete, because {source} has not sent its part")
 
 
-def _decode(response: AdminResponse, kind: type[T], source: str) -> T:
+def _decode[T](response: AdminResponse, kind: type[T], source: str) -> T:
     if (result := decode_response(response, kind)) is None:
         raise _incomplete_list(source)
     return result

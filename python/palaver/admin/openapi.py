@@ -1,7 +1,5 @@
 """OpenAPI 3.1 document of the admin API, generated from its Structs, and the HTTP status for each error reason."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from io import BufferedReader

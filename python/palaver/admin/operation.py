@@ -1,7 +1,5 @@
 """Description of an admin operation, and the decoded request for its handler."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, Literal

@@ -1,7 +1,5 @@
 """Admin operations that direct the client of one participant: to another room, and to the tracks that it receives."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """Admin operations that start, stop and list recordings, and the types of those for finished recordings."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """Admin operation that lists recently refused clients."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Annotated
 

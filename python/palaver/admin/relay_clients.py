@@ -1,7 +1,5 @@
 """Admin operation that lists the clients of the doors for PeerJS and y-webrtc."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Callable, Mapping, Sequence
 from itertools import islice

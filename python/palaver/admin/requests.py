@@ -1,14 +1,12 @@
 """Encoding of admin requests and responses, and execution of requests that other nodes forward to this one."""
 
-from __future__ import annotations
-
 import inspect
 import logging
 import re
 import secrets
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from functools import partial
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 import msgspec
 from msgspec import Struct
@@ -25,7 +23,6 @@ from palaver.protocol.text import ALL_PATHS
 from palaver.rooms.rights import Claims
 
 log = logging.getLogger(__name__)
-T = TypeVar("T")
 
 MAX_RESPONSE_BYTES: Final = 2 << 20
 """Maximum size of a reply to another node, in bytes. Half of the maximum message size of a link."""
@@ -108,7 +105,7 @@ def encode_result(operation: Operation, result: Any) -> AdminResponse:
     return AdminResponse(operation.status, msgspec.json.encode(result))
 
 
-def decode_response(response: AdminResponse | None, kind: type[T], status: int = 200) -> T | None:
+def decode_response[T](response: AdminResponse | None, kind: type[T], status: int = 200) -> T | None:
     """Decode the reply of another node. Return None if there is no reply, an error, or a format of another release."""
     if response is None or response.status != status:
         return None
@@ -166,7 +163,7 @@ class RequestExecutor:
         try:
             request = msgspec.msgpack.decode(data, type=AdminRequest)
             operation = self._operations[request.operation.removeprefix(CALLER_PREFIX)]
-        except (msgspec.DecodeError, KeyError):  # from a newer release
+        except msgspec.DecodeError, KeyError:  # from a newer release
             reply(*error_response(ProtocolError("method_not_found", "this node does not support the operation")))
             return
         if inspect.iscoroutinefunction(operation.handler):

@@ -1,7 +1,5 @@
 """Admin operations for rooms and participants. Each node of a cluster also answers for rooms of the others."""
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 from bisect import bisect_right

@@ -1,7 +1,5 @@
 """Common requests and responses of the admin API. Request bodies with unknown fields are rejected."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any, Literal
 
 from msgspec import UNSET, Meta, Struct, UnsetType

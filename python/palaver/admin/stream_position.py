@@ -1,7 +1,5 @@
 """Position in an event stream: the last event received from each node. Sent as the `id` of server-sent events."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Final, NamedTuple

@@ -1,12 +1,10 @@
 """Conversion of rooms, sessions and bans to responses of the admin API, and pagination."""
 
-from __future__ import annotations
-
 import heapq
 from collections import Counter
 from collections.abc import Callable, Iterable
 from itertools import islice
-from typing import Literal, TypeVar
+from typing import Literal
 
 from msgspec.structs import asdict, astuple
 
@@ -36,10 +34,8 @@ from palaver.rooms.rule_values import RoomLock, RoomOptions
 from palaver.rooms.session import SignalingSession
 from palaver.signaling.prepared_rooms import PreparedRoom
 
-T = TypeVar("T")
 
-
-def page(items: Iterable[T], key: Callable[[T], str], query: PageQuery) -> tuple[list[T], str | None]:
+def page[T](items: Iterable[T], key: Callable[[T], str], query: PageQuery) -> tuple[list[T], str | None]:
     """Return the items after the query's cursor, sorted by key, and the next cursor (None on the last page).
 
     The cursor is the key of the last item, so items that are added or removed meanwhile do not affect others. All items are
@@ -49,7 +45,7 @@ def page(items: Iterable[T], key: Callable[[T], str], query: PageQuery) -> tuple
     return first_page(heapq.nsmallest(query.limit + 1, after, key=key), key, query.limit)
 
 
-def first_page(in_order: Iterable[T], key: Callable[[T], str], limit: int) -> tuple[list[T], str | None]:
+def first_page[T](in_order: Iterable[T], key: Callable[[T], str], limit: int) -> tuple[list[T], str | None]:
     """Return the first `limit` items of a sorted iterable, and the next cursor (None on the last page)."""
     items = [*islice(in_order, limit + 1)]
     if len(items) <= limit:

@@ -1,7 +1,5 @@
 """HTTP interface of the admin API: authentication, size limits, and streams of server-sent events."""
 
-from __future__ import annotations
-
 import asyncio
 import hmac
 import logging
@@ -18,7 +16,6 @@ from palaver.admin.operation import Operation
 from palaver.admin.requests import AdminRequest, AdminResponse, error_response, failure_response
 from palaver.protocol.compression import ENCODING_RULE, ENCODINGS, decompress
 from palaver.protocol.errors import ExceededLimit, ProtocolError
-from palaver.timeouts import timeout_after
 
 log = logging.getLogger(__name__)
 
@@ -38,7 +35,7 @@ class EventStreams:
     def __init__(self) -> None:
         self._timeouts: set[asyncio.Timeout] = set()
 
-    async def send(self, request: web.Request, chunks: AsyncGenerator[bytes, None]) -> web.StreamResponse:
+    async def send(self, request: web.Request, chunks: AsyncGenerator[bytes]) -> web.StreamResponse:
         """Send chunks until the reader disconnects. Empty chunks only check the connection. Raises ProtocolError rate_limited."""
         if len(self._timeouts) >= MAX_READERS:
             raise ProtocolError(
@@ -50,14 +47,14 @@ class EventStreams:
         headers = {"Content-Type": "text/event-stream", "X-Accel-Buffering": "no"}  # prevents buffering in nginx
         response = web.StreamResponse(headers=headers)
         try:
-            async with timeout_after(None) as timeout:
+            async with asyncio.timeout(None) as timeout:
                 self._timeouts.add(timeout)
                 try:
                     await response.prepare(request)
                     await self._send(request, response, chunks)
                 finally:
                     self._timeouts.discard(timeout)
-        except (TimeoutError, ConnectionResetError):
+        except TimeoutError, ConnectionResetError:
             pass  # `end` was called, or the reader has disconnected
         except ProtocolError as error:
             log.warning("a stream was closed: %s", error)
@@ -65,15 +62,13 @@ class EventStreams:
             log.exception("a stream has failed and was closed")
         return response
 
-    async def _send(
-        self, request: web.Request, response: web.StreamResponse, chunks: AsyncGenerator[bytes, None]
-    ) -> None:
+    async def _send(self, request: web.Request, response: web.StreamResponse, chunks: AsyncGenerator[bytes]) -> None:
         async with aclosing(chunks):
             async for chunk in chunks:
                 if request.transport is None or request.transport.is_closing():
                     return
                 try:
-                    async with timeout_after(WRITE_TIMEOUT_SECONDS):
+                    async with asyncio.timeout(WRITE_TIMEOUT_SECONDS):
                         if chunk:
                             await response.write(chunk)
                 except TimeoutError:
@@ -185,7 +180,7 @@ async def _read_body(request: web.Request) -> bytes:
         raise ProtocolError("codec_unsupported", ENCODING_RULE)
     data = bytearray()
     try:
-        async with timeout_after(BODY_TIMEOUT_SECONDS):
+        async with asyncio.timeout(BODY_TIMEOUT_SECONDS):
             async for chunk in request.content.iter_chunked(16 * 1024):
                 data += chunk
                 if len(data) > MAX_BODY_BYTES:
@@ -196,7 +191,7 @@ async def _read_body(request: web.Request) -> bytes:
                     )
     except TimeoutError:
         raise ProtocolError("timeout", "the body was not received in time") from None
-    except (web.RequestPayloadError, ConnectionError):
+    except web.RequestPayloadError, ConnectionError:
         raise ProtocolError("invalid_params", "the body was incomplete", path="$") from None
     return decompress(bytes(data), encoding, MAX_BODY_BYTES) if data else b""
 

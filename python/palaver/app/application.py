@@ -1,14 +1,12 @@
 """App, the collection of an application's methods and callbacks."""
 
-from __future__ import annotations
-
 import inspect
 import zlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from functools import partial
 from types import SimpleNamespace
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, get_type_hints, overload
+from typing import TYPE_CHECKING, Any, NamedTuple, get_type_hints, overload
 
 from palaver.app.login import LoginCallback, SocketContext, parse_login_origins
 from palaver.app.running_node import RunningNode
@@ -30,14 +28,6 @@ MethodHandler = (
     Callable[[RunningNode, Caller, Any], Awaitable["MethodResult"]]
     | Callable[[RunningNode, Caller], Awaitable["MethodResult"]]
 )
-
-J = TypeVar("J", bound=JoinCallback)
-E = TypeVar("E", bound=EventCallback)
-N = TypeVar("N", bound=LoginCallback)
-M = TypeVar("M", bound=MethodHandler)
-L = TypeVar("L", bound=Callable[[RunningNode], AsyncIterator[None]])
-A = TypeVar("A", bound=Callable[[RunningNode, str], AsyncIterator[None]])
-T = TypeVar("T")
 
 
 def check_flag(name: str, value: object) -> None:
@@ -75,25 +65,29 @@ class App:
         self._methods: dict[str, _Method] = {}
         self._is_in_use = False
 
-    def on_join(self, callback: J) -> J:
+    def on_join[J: JoinCallback](self, callback: J) -> J:
         """Decorate the function `(node, join)` that decides on each join, with the request and the answer of `auth.ask`."""
         self._check_new("on_join", callback, ("node", "join"), is_taken=self._join_callback is not None)
         self._join_callback = partial(_decide_on_join, self._with_hook("on_join", callback))
         return callback
 
-    def on_event(self, callback: E) -> E:
+    def on_event[E: EventCallback](self, callback: E) -> E:
         """Decorate the function `(node, event)` that receives the events of the node's rooms, in the format of webhooks."""
         self._check_new("on_event", callback, ("node", "event"), is_taken=self._event_callback is not None)
         self._event_callback = self._with_hook("on_event", callback)
         return callback
 
     @overload
-    def authenticate(self, callback: N, *, origins: Iterable[str] = (), prefer_middleware: bool = False) -> N: ...
+    def authenticate[N: LoginCallback](
+        self, callback: N, *, origins: Iterable[str] = (), prefer_middleware: bool = False
+    ) -> N: ...
 
     @overload
-    def authenticate(self, *, origins: Iterable[str] = (), prefer_middleware: bool = False) -> Callable[[N], N]: ...
+    def authenticate[N: LoginCallback](
+        self, *, origins: Iterable[str] = (), prefer_middleware: bool = False
+    ) -> Callable[[N], N]: ...
 
-    def authenticate(
+    def authenticate[N: LoginCallback](
         self, callback: N | None = None, *, origins: Iterable[str] = (), prefer_middleware: bool = False
     ) -> N | Callable[[N], N]:
         """Decorate the function `(node, request)` that returns the identity of a client without a token, or None.
@@ -121,19 +115,19 @@ class App:
 
         return AsgiApp(self, settings, require_ports=require_ports)
 
-    def lifespan(self, generator: L) -> L:
+    def lifespan[L: Callable[[RunningNode], AsyncIterator[None]]](self, generator: L) -> L:
         """Decorate the generator `(node)` that runs up to its `yield` before a node starts, and on after the last callback."""
         self._check_new("lifespan", generator, ("node",), is_taken=self._lifespan is not None)
         self._lifespan = asynccontextmanager(generator)
         return generator
 
-    def around(self, generator: A) -> A:
+    def around[A: Callable[[RunningNode, str], AsyncIterator[None]]](self, generator: A) -> A:
         """Decorate the generator `(node, name)` at whose `yield` each callback and method runs, in the same task."""
         self._check_new("around", generator, ("node", "name"), is_taken=self._hook is not None)
         self._hook = asynccontextmanager(generator)
         return generator
 
-    def _with_hook(self, name: str, callback: Callable[..., Awaitable[T]]) -> Callable[..., Awaitable[T]]:
+    def _with_hook[T](self, name: str, callback: Callable[..., Awaitable[T]]) -> Callable[..., Awaitable[T]]:
         """Return a function that runs `callback(node, …)` inside the hook of `around`, which may be declared later."""
 
         async def call(hook: AbstractAsyncContextManager[None], node: RunningNode, *arguments: object) -> T:
@@ -143,7 +137,9 @@ class App:
 
         return lambda node, *rest: call(self._hook(node, name), node, *rest) if self._hook else callback(node, *rest)
 
-    def method(self, name: str = "", *, role: Role, seconds: float = DEFAULT_SECONDS) -> Callable[[M], M]:
+    def method[M: MethodHandler](
+        self, name: str = "", *, role: Role, seconds: float = DEFAULT_SECONDS
+    ) -> Callable[[M], M]:
         """Decorate a function `(node, caller, params)` that participants with `role` or a higher one call as `app.<name>`.
 
         The default name is that of the function. Params are validated by the annotation of the third argument, which a method

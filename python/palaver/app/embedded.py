@@ -1,7 +1,5 @@
 """Life cycle of a node inside a program."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import sys
@@ -28,7 +26,6 @@ from palaver.app.running_node import RunningNode
 from palaver.app.state_directory import Program, is_in_test, prepare_state_directory
 from palaver.errors import StartError
 from palaver.settings.embedded import EmbeddedSettings, GivenSettings
-from palaver.timeouts import timeout_after
 
 if TYPE_CHECKING:
     from palaver.node import SignalingNode
@@ -99,9 +96,9 @@ def create_node(
     async def close() -> None:
         await asyncio.gather(join_calls.close(), event_calls.close(), login_calls.close())
         try:
-            async with timeout_after(LIFESPAN_END_SECONDS):
+            async with asyncio.timeout(LIFESPAN_END_SECONDS):
                 await lifespan.aclose()
-        except (Exception, SystemExit, asyncio.CancelledError):  # the node must still write and release its files
+        except Exception, SystemExit, asyncio.CancelledError:  # the node must still write and release its files
             log.exception("the end of the application's lifespan has failed")
         await admin._close()
         if node.started.is_set():

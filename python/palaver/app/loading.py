@@ -1,7 +1,5 @@
 """Import of the App that the setting `node.app` names."""
 
-from __future__ import annotations
-
 import importlib
 import os
 import sys

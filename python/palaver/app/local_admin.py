@@ -1,11 +1,9 @@
 """Admin client that calls the admin API of a node in this process, without HTTP."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Awaitable, Coroutine
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 from urllib.parse import parse_qsl, unquote
 
 import msgspec
@@ -19,9 +17,7 @@ from palaver.features.app_methods.types import encode_result
 from palaver.node import SignalingNode
 from palaver.protocol.errors import ExceededLimit, ProtocolError
 from palaver.server import AsyncAdmin
-from palaver.timeouts import timeout_after
 
-T = TypeVar("T")
 CLIENT: Final = "application"
 """Name of the caller in the audit log, in place of an operator's IP address."""
 TIMEOUT_SECONDS: Final = 10.0
@@ -76,7 +72,7 @@ class LocalAdmin(AsyncAdmin):
             result += sum(decode_response(reply, int) or 0 for reply in replies)
         return result
 
-    def _on_loop(self, work: Coroutine[Any, Any, T]) -> Awaitable[T]:
+    def _on_loop[T](self, work: Coroutine[Any, Any, T]) -> Awaitable[T]:
         is_own_loop = asyncio.get_running_loop() is self._loop
         return work if is_own_loop else asyncio.wrap_future(asyncio.run_coroutine_threadsafe(work, self._loop))
 
@@ -116,7 +112,7 @@ class LocalAdmin(AsyncAdmin):
 
 async def _wait_for_start(node: SignalingNode) -> None:
     try:
-        async with timeout_after(TIMEOUT_SECONDS):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             await node.started.wait()
     except TimeoutError:
         raise ProtocolError("unavailable", "the node starts after its lifespan's `yield`: use a task") from None

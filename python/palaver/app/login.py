@@ -1,7 +1,5 @@
 """Login by cookie: the result of the application's `authenticate` becomes a token that never leaves the nodes."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextvars import Context, copy_context

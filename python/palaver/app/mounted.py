@@ -1,7 +1,5 @@
 """ASGI application that serves a node's WebSocket and browser scripts at the port of a web server."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import traceback

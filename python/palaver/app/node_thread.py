@@ -1,7 +1,5 @@
 """Node on a thread with its own event loop, for tests that are synchronous or have another loop."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait

@@ -5,14 +5,13 @@ import secrets
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 
 from palaver.features.app_methods.types import encode_result, to_params
 from palaver.protocol.errors import ProtocolError
 
-S = TypeVar("S")
 WAIT_SECONDS: Final = 10.0
 """Time for which a block waits for its turn, and for a new owner of the room, in seconds."""
 _open_blocks: Final[set[tuple[object, str]]] = set()
@@ -39,7 +38,7 @@ class RoomHandle:
         return int(sent.get("recipients", 0))
 
     @asynccontextmanager
-    async def state(self, kind: type[S]) -> AsyncIterator[S]:
+    async def state[S](self, kind: type[S]) -> AsyncIterator[S]:
         """Yield the room's private state, and store its changes when the block ends without an exception.
 
         `kind` is a dataclass, msgspec.Struct or Pydantic model whose fields have defaults. The blocks of a room run one after
@@ -84,7 +83,7 @@ def _encode_fields(state: object) -> dict[str, str]:
     return {name: bytes(value).decode() for name, value in fields.items()}
 
 
-def _decode_fields(fields: dict[str, str], kind: type[S]) -> S:
+def _decode_fields[S](fields: dict[str, str], kind: type[S]) -> S:
     try:
         state: S = to_params({name: msgspec.json.decode(value) for name, value in fields.items()}, kind)
     except ProtocolError as error:  # whose message may quote the state, which must not reach the log

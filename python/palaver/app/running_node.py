@@ -1,7 +1,5 @@
 """Handle of a node for the application that runs in the node's process."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, NamedTuple, Unpack
 
 from palaver.app.room_handle import RoomHandle

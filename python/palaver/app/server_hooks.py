@@ -4,8 +4,6 @@ Daphne sends no such events, and the middleware of Django Channels raises an exc
 sends the shutdown event only after all WebSockets have closed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections.abc import Awaitable, Callable, Iterator

@@ -4,8 +4,6 @@ An application is identified by the name of its App, the source file that has ca
 file. Keys and ports do not count, because changing them must not lose a ban.
 """
 
-from __future__ import annotations
-
 import hashlib
 import logging
 import os

@@ -8,8 +8,6 @@
 | none, as without /proc | ends at once |
 """
 
-from __future__ import annotations
-
 import os
 import re
 import time

@@ -4,8 +4,6 @@ A file only counts while it is locked, so a killed worker needs no cleanup. Each
 "turn" lets one worker at a time start or stop, and the holder of "first" has the role of a supervisor's first worker.
 """
 
-from __future__ import annotations
-
 import asyncio
 import fcntl
 import logging

@@ -4,8 +4,6 @@ Like a guest, such a client sends a *pass* in place of a token: `anonymous~` and
 hash of the pass, and so the same at every node. Anybody can make new identities, so all limits count by address.
 """
 
-from __future__ import annotations
-
 import fnmatch
 import glob
 import math

@@ -1,7 +1,5 @@
 """Keys for verifying tokens. Each key is bound to one algorithm, so that a token cannot choose another (RFC 8725 § 3.1)."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Mapping
@@ -118,7 +116,7 @@ def read_key_set(document: bytes) -> KeySet:
     """
     try:
         content = json.loads(document)  # handles byte-order marks
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         is_pem = document.lstrip().startswith(b"-----BEGIN ")
         raise ValueError(f"{_NOT_A_KEY_SET}{'; a PEM text belongs in auth.keys' if is_pem else ''}") from None
     listed = _jwks_in(content)
@@ -176,7 +174,7 @@ def _published_key(fields: dict[str, Any]) -> VerificationKey:
         raise ValueError(f"has an unsupported key type (kty): use one of {', '.join(_JWK_PARSERS)}")
     try:
         public = _JWK_PARSERS[head.kty](fields)
-    except (jwt.PyJWTError, ValueError, TypeError, KeyError):
+    except jwt.PyJWTError, ValueError, TypeError, KeyError:
         problem = "has only a certificate (x5c), and" if "x5c" in fields else "is damaged, or"
         raise ValueError(f"{problem} lacks the key parameters (n and e, or x and y)") from None
     check_kind(public)

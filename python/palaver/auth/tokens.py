@@ -1,7 +1,5 @@
 """Verification, renewal and statistics of tokens: JWTs with LiveKit's claims (RFC 7519, RFC 8725)."""
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import json
@@ -14,7 +12,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import lru_cache, partial
-from typing import Annotated, Any, Final, Literal, TypeVar, get_args
+from typing import Annotated, Any, Final, Literal, get_args
 
 import jwt
 import msgspec
@@ -100,7 +98,7 @@ def _decode_plain_header(text: bytes) -> dict[str, Any] | None:
     """Decode a JWT header, or return None if PyJWT must handle the token. Cached, because an issuer reuses its header."""
     try:
         header = json.loads(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     return header if isinstance(header, dict) and not any(name in header for name in _SLOW_PATH_HEADERS) else None
 
@@ -229,8 +227,6 @@ _CLAIM_ERRORS: Final = {
     },
 }
 """Error messages for mandatory claims of the wrong type, written for developers of token servers."""
-
-T = TypeVar("T")
 
 
 _NULL: Final = Raw(b"null")
@@ -505,13 +501,13 @@ def _has_unusable_value(payload: BaseJwtPayload, name: str, attributes: Mapping[
     return entries is None or any(in_nfc(key) not in attributes and value != _NULL for key, value in entries.items())
 
 
-def _decode_optional(claim: Raw, read: Callable[[Raw], T]) -> T | None:
+def _decode_optional[T](claim: Raw, read: Callable[[Raw], T]) -> T | None:
     """Return the decoded claim, or None if it is missing or has the wrong type."""
     if claim is _NULL:
         return None
     try:
         return read(claim)
-    except (msgspec.DecodeError, RecursionError):
+    except msgspec.DecodeError, RecursionError:
         return None
 
 
@@ -758,7 +754,7 @@ class TokenVerifier:
             parts = parts_of(token.encode())
             payload = _entries(parts.payload)
             named = self._key_of(parts.header.get("kid"), _read_issuer(parts.payload).iss)
-        except (jwt.PyJWTError, msgspec.DecodeError, ValueError, RecursionError):
+        except jwt.PyJWTError, msgspec.DecodeError, ValueError, RecursionError:
             return None
         if named is None or named[0].algorithm != "HS256" or not self._is_signed_by(signed, parts.signature, named[0]):
             return None
@@ -776,7 +772,7 @@ class TokenVerifier:
                 issuer = payload.iss
             except ProtocolError:  # an invalid signature is reported before invalid claims
                 payload, issuer = None, _read_issuer(text).iss
-        except (jwt.PyJWTError, msgspec.DecodeError, ValueError, RecursionError):
+        except jwt.PyJWTError, msgspec.DecodeError, ValueError, RecursionError:
             explanation = explain_malformed_token(token.decode())
             raise ProtocolError("token_invalid", f"the token is not a JWT: {explanation}") from None
         key, key_id = self._verify_signature(token, parts, issuer)

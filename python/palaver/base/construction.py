@@ -1,15 +1,11 @@
 """Errors that tell a program how to get an instance of a class whose constructor needs internal parts."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import wraps
-from typing import Any, TypeVar
-
-Class = TypeVar("Class", bound=type[Any])
+from typing import Any
 
 
-def obtained_by(advice: str) -> Callable[[Class], Class]:
+def obtained_by[Class: type[Any]](advice: str) -> Callable[[Class], Class]:
     """Return a class decorator that adds `advice` to the TypeError for missing or unknown arguments of `__init__`."""
 
     def decorate(cls: Class) -> Class:
@@ -30,6 +26,6 @@ def obtained_by(advice: str) -> Callable[[Class], Class]:
     return decorate
 
 
-def part_of_node(usage: str) -> Callable[[Class], Class]:
+def part_of_node[Class: type[Any]](usage: str) -> Callable[[Class], Class]:
     """Return `obtained_by` for a class that a node creates. `usage` is an expression with the `node` of `embed`."""
     return obtained_by(f"write `async with palaver.app.embed() as node`, and use `{usage}`")

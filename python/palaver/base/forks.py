@@ -4,23 +4,19 @@ A child, such as the process of a pool, can outlive its parent. It would keep po
 connections. In the child, such a descriptor refers to /dev/null: a closed number could be reused while its object exists.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import stat
 from array import array
 from collections.abc import Callable, Collection
 from contextlib import suppress
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 from weakref import WeakKeyDictionary
 
 
 class HasDescriptor(Protocol):
     def fileno(self) -> int: ...
 
-
-File = TypeVar("File", bound=int | HasDescriptor)
 
 parent_only_ports: Final[WeakKeyDictionary[object, tuple[Collection[str], int]]] = WeakKeyDictionary()
 """IP addresses and port at which native code has UDP and TCP sockets, by their owner, which removes its entry when it closes."""
@@ -33,7 +29,7 @@ A later file can get the same number and inode. Listed files are therefore also 
 """
 
 
-def parent_only(file: File) -> File:
+def parent_only[File: int | HasDescriptor](file: File) -> File:
     """Keep an open socket or file from forked children, and return it."""
     descriptor = file if isinstance(file, int) else file.fileno()
     with suppress(OSError):  # the event loop has already closed a failed connection

@@ -1,7 +1,5 @@
 """Lazy imports for packages with modules that take long to import."""
 
-from __future__ import annotations
-
 import importlib
 from collections.abc import Callable, Mapping, Sequence
 

@@ -1,18 +1,13 @@
 """Sets and cancellation of asyncio tasks, and blocking calls that cannot delay the end of the program."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import socket
-import sys
 import threading
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from contextlib import suppress
-from typing import Any, Final, ParamSpec, TypeVar
+from typing import Any, Final
 
-P = ParamSpec("P")
-T = TypeVar("T")
 log = logging.getLogger(__name__)
 
 RESTART_SECONDS: Final = (0.5, 60.0)
@@ -25,16 +20,14 @@ class TaskSet(set[asyncio.Task[Any]]):
     def __init__(self, on_error: Callable[[str, BaseException], None] | None = None) -> None:
         self._on_error = on_error
 
-    def start(self, work: Coroutine[Any, Any, T], name: str) -> asyncio.Task[T]:
+    def start[T](self, work: Coroutine[Any, Any, T], name: str) -> asyncio.Task[T]:
         return self._keep(asyncio.create_task(work, name=name))
 
-    def start_now(self, work: Coroutine[Any, Any, T], name: str) -> asyncio.Task[T]:
-        """Start a task, and run it up to its first wait before returning. Python 3.11 can only start it in the next turn."""
-        if sys.version_info < (3, 12):
-            return self.start(work, name)
+    def start_now[T](self, work: Coroutine[Any, Any, T], name: str) -> asyncio.Task[T]:
+        """Start a task, and run it up to its first wait before returning."""
         return self._keep(asyncio.Task(work, loop=asyncio.get_running_loop(), name=name, eager_start=True))
 
-    def _keep(self, task: asyncio.Task[T]) -> asyncio.Task[T]:
+    def _keep[T](self, task: asyncio.Task[T]) -> asyncio.Task[T]:
         self.add(task)
         task.add_done_callback(self._on_done)
         return task
@@ -85,7 +78,7 @@ async def await_shielded(work: Awaitable[object]) -> None:
         await asyncio.gather(task, return_exceptions=True)
 
 
-async def run_in_daemon_thread(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+async def run_in_daemon_thread[**P, T](function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
     """Run a function in a thread and return its result or raise its exception. After a cancellation, the result is dropped."""
     loop = asyncio.get_running_loop()
     future: asyncio.Future[T] = loop.create_future()

@@ -1,7 +1,5 @@
 """Common ticks of a process. Periodic work runs at multiples of its interval, so that it wakes the event loop together."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import os

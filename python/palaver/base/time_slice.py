@@ -1,7 +1,5 @@
 """Limit on the time for which a task keeps its event loop, because each of its waits ends at once."""
 
-from __future__ import annotations
-
 import asyncio
 from time import monotonic
 from typing import Final

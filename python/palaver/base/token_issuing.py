@@ -3,8 +3,6 @@
 `clients/js/src/server.ts` has the same rules and messages.
 """
 
-from __future__ import annotations
-
 import base64
 import hmac
 import json

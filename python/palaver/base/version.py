@@ -61,7 +61,7 @@ def _source_tree_version() -> str | None:
     try:
         project = tomllib.loads((Path(__file__).parents[3] / "pyproject.toml").read_text("utf-8"))["project"]
         return str(project["version"]) if project["name"] == DISTRIBUTION else None
-    except (OSError, ValueError, KeyError):
+    except OSError, ValueError, KeyError:
         return None
 
 

@@ -1,7 +1,5 @@
 """Command `palaver agents`: a table of the jobs in all rooms of a cluster, and the load of their workers."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 from urllib.parse import quote

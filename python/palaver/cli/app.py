@@ -4,8 +4,6 @@ Each command is a module with a function of the same name, or with a Typer objec
 the function, so that `palaver --help` stays fast.
 """
 
-from __future__ import annotations
-
 import importlib
 import os
 import sys

@@ -1,7 +1,5 @@
 """Command `palaver bot`: an automated participant that sends, receives and records media."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Annotated, Any, Literal, NamedTuple

@@ -1,7 +1,5 @@
 """Command `palaver check-config`: validates a settings file without starting a node."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Iterator, Mapping

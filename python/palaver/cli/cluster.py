@@ -1,7 +1,5 @@
 """Command `palaver cluster`: admission of nodes to a cluster, and a local cluster for experiments."""
 
-from __future__ import annotations
-
 import base64
 import shlex
 import time

@@ -1,7 +1,5 @@
 """Text tables for pipes and for terminals of any width."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple
 

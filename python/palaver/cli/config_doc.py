@@ -1,7 +1,5 @@
 """Command `palaver config-doc`: prints the reference of all settings."""
 
-from __future__ import annotations
-
 from palaver.cli.options import Json
 from palaver.cli.output import print_result
 

@@ -1,7 +1,5 @@
 """Command `palaver default-config`: prints a commented palaver.toml with the default settings."""
 
-from __future__ import annotations
-
 from palaver.cli.options import Json
 from palaver.cli.output import print_result
 

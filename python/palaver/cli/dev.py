@@ -1,7 +1,5 @@
 """Command `palaver dev`: a development node that needs no configuration and prints links for a first call."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import io

@@ -1,7 +1,5 @@
 """Thread that names a disk that hangs, and ends a process whose main thread cannot go on without that disk."""
 
-from __future__ import annotations
-
 import logging
 import os
 import threading

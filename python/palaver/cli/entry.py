@@ -1,7 +1,5 @@
 """Entry point of the process, which sets up signal handling before slow imports."""
 
-from __future__ import annotations
-
 import gc
 import signal
 import sys

@@ -1,7 +1,5 @@
 """Command `palaver env-doc`: prints the reference of all environment variables."""
 
-from __future__ import annotations
-
 from palaver.cli.options import Json
 from palaver.cli.output import print_result
 

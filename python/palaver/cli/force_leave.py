@@ -1,7 +1,5 @@
 """Command `palaver force-leave`: declares an unreachable cluster member dead."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from typing import Annotated, Any, NamedTuple

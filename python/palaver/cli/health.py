@@ -1,7 +1,5 @@
 """Command `palaver health`: a liveness check of the local node."""
 
-from __future__ import annotations
-
 from typing import Annotated, Final
 
 import typer

@@ -1,7 +1,5 @@
 """Messages for invalid values on the command line. Those of Typer come from pydantic, and do not name the value."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 import typer

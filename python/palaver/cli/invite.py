@@ -1,7 +1,5 @@
 """Command `palaver invite`: creates a link by which guests can join a room."""
 
-from __future__ import annotations
-
 import re
 import time
 from typing import Annotated, Any, Final

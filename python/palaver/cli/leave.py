@@ -1,7 +1,5 @@
 """Command `palaver leave`: asks a running node to leave its cluster."""
 
-from __future__ import annotations
-
 from palaver.cli.local_node import AdminToken, Url, find_node
 from palaver.cli.options import Json, StateDir, Verbose
 from palaver.cli.output import print_result

@@ -1,7 +1,5 @@
 """Cluster of several local processes for `palaver cluster try`."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

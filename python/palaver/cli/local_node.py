@@ -4,8 +4,6 @@ A running node stores its admin token and the URL of its side port (the HTTP por
 file of its state directory. Commands of the same user on the same machine therefore need no options.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 import os
@@ -360,7 +358,7 @@ def _read_connection_info(path: Path) -> dict[str, Any]:
         info = json.loads(content)
     except PermissionError as error:
         raise NodeError(f"{path}: {error.strerror}; run the command as the user of the node (sudo -u …)") from None
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return {}
     return info if isinstance(info, dict) and {"pid", "http", "adminToken"} <= info.keys() else {}
 

@@ -1,7 +1,5 @@
 """Command `palaver members`: a table of the cluster's members, which `palaver top` also shows."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Any
 

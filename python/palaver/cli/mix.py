@@ -1,7 +1,5 @@
 """Command `palaver mix`: turns the folder of a recording into one MP4, OGG or MP3 file."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated, Literal
 

@@ -1,7 +1,5 @@
 """Command `palaver monitor`: prints the cluster's events as they occur."""
 
-from __future__ import annotations
-
 import time
 from typing import Annotated, Any
 

@@ -3,8 +3,6 @@
 These builds only run in a source tree. A wheel contains all parts.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil
@@ -168,5 +166,5 @@ class BackgroundEngineBuild:
 def _read_progress() -> BuildProgress | None:
     try:
         return BuildProgress(**json.loads((Path(sys.prefix) / "engine.json").read_bytes()))
-    except (OSError, ValueError, TypeError):
+    except OSError, ValueError, TypeError:
         return None

@@ -1,7 +1,5 @@
 """Process environment of a node for `dev` and `serve`: signals, garbage collection, memory and file limits."""
 
-from __future__ import annotations
-
 import gc
 import logging
 import os

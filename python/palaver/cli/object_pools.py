@@ -11,8 +11,6 @@ of its free blocks runs through them. So this module
 A pool is left alone unless its header is exactly as expected.
 """
 
-from __future__ import annotations
-
 import ctypes
 import mmap
 import sys

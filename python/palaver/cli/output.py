@@ -1,7 +1,5 @@
 """Output of commands: results to stdout and messages to stderr, escaped for terminals, and exit codes."""
 
-from __future__ import annotations
-
 import errno
 import json
 import os

@@ -1,7 +1,5 @@
 """Common parts of the commands that join a room: tokens, signal handlers, and advice for connection errors."""
 
-from __future__ import annotations
-
 import signal
 import time
 from collections.abc import Callable, Coroutine

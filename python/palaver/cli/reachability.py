@@ -1,7 +1,5 @@
 """Command `palaver reachability`: shows which members a running node can reach."""
 
-from __future__ import annotations
-
 import typer
 
 from palaver.cli.local_node import AdminToken, Url, find_node

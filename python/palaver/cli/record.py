@@ -1,7 +1,5 @@
 """Command `palaver record`: joins a room and writes each participant's media to a file."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

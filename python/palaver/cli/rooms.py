@@ -1,7 +1,5 @@
 """Command `palaver rooms`: tables of the cluster's rooms and of one room's participants."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Mapping
 from typing import Annotated, Any, Final

@@ -1,7 +1,5 @@
 """Command `palaver rtt`: shows the round-trip times from a running node to other members."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

@@ -1,7 +1,5 @@
 """Command `palaver schema`: prints the client protocol as an OpenRPC document or as TypeScript types."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

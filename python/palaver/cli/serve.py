@@ -1,7 +1,5 @@
 """Command `palaver serve`: a production node, or the supervisor of several workers."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import sys

@@ -5,8 +5,6 @@ NOTIFY_SOCKET. Socket activation follows sd_listen_fds(3): the service manager p
 during a restart of the node, as descriptors from 3 on, with their number in LISTEN_FDS.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

@@ -1,7 +1,5 @@
 """Command `palaver simulate`: runs a fault scenario in the deterministic cluster simulator."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Sequence

@@ -4,8 +4,6 @@ Before the node runs and after it has closed, a signal ends the process immediat
 notified. Uses Python's signal handlers, because those of an event loop only exist while the loop runs.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

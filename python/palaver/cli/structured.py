@@ -4,8 +4,6 @@ If rich is installed, structlog imports it for tracebacks that our logs never co
 Import this module before any that logs. Applications that embed a node do not use it, because they may want rich tracebacks.
 """
 
-from __future__ import annotations
-
 import sys
 
 _rich = sys.modules.get("rich")

@@ -1,7 +1,5 @@
 """Lookup of the process that listens at a port or has locked a file, from /proc."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 from contextlib import suppress

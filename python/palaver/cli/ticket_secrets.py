@@ -1,7 +1,5 @@
 """Secrets with which all workers of a supervisor encrypt TLS session tickets, so that a client resumes at any worker."""
 
-from __future__ import annotations
-
 import asyncio
 import mmap
 import os

@@ -1,7 +1,5 @@
 """Command `palaver token`: signs an access token for a participant of a room."""
 
-from __future__ import annotations
-
 import difflib
 import os
 import time

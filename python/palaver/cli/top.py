@@ -1,7 +1,5 @@
 """Command `palaver top`: a live view of a node's gossip traffic and the cluster's members."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Mapping
 from typing import Annotated

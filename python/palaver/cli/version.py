@@ -1,7 +1,5 @@
 """Command `palaver version`: prints the installed version."""
 
-from __future__ import annotations
-
 import platform
 
 from palaver.base.version import VERSION, installed_twice

@@ -1,7 +1,5 @@
 """Printing of a table from the admin API: as JSON, as plain text, or live on a terminal."""
 
-from __future__ import annotations
-
 import sys
 import textwrap
 import time

@@ -3,8 +3,6 @@
 The workers share their rooms as nodes of a cluster. Without a cluster in the settings, they form their own.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import ipaddress
@@ -39,7 +37,6 @@ from palaver.records.ledger import SqliteBanStorage
 from palaver.settings import Settings, Worker
 from palaver.settings.rules import listen_addresses
 from palaver.settings.workers import GOSSIP_HOST, MAX_PORT, gossip_port, rulings_file, side_port, worker_port
-from palaver.timeouts import timeout_after
 
 log = logging.getLogger(__name__)
 
@@ -240,7 +237,7 @@ class WorkerWatchdog:
         loop, missed = asyncio.get_running_loop(), 0
         while missed < MAX_MISSED_MESSAGES:
             try:
-                async with timeout_after(self._tick):
+                async with asyncio.timeout(self._tick):
                     await loop.sock_recv(self._socket, 4096)
                 missed = 0
             except TimeoutError:
@@ -379,10 +376,10 @@ class _Supervisor:
         A start needs seconds of CPU time, and then a replica of many rooms, which would both delay the clients that resume.
         """
         with suppress(TimeoutError):
-            async with timeout_after(backoff):
+            async with asyncio.timeout(backoff):
                 await self._stopping.wait()
         with suppress(TimeoutError):
-            async with timeout_after(MAX_POSTPONED_SECONDS):
+            async with asyncio.timeout(MAX_POSTPONED_SECONDS):
                 while self._is_serving() and _has_backlog(worker):  # noqa: ASYNC110 - no event marks an empty queue
                     await asyncio.sleep(BACKLOG_POLL_SECONDS)
 

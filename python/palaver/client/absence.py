@@ -1,7 +1,5 @@
 """Detection of the returns to a room after which no device may send without consent, by the rules of palaver-absence.ts."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable
@@ -11,7 +9,6 @@ from typing import Final, Literal
 from palaver.client.errors import ClientError
 from palaver.client.room import Room
 from palaver.client.session import Session
-from palaver.timeouts import timeout_after
 
 SUSPENDED_SECONDS: Final = 35.0
 """Time for which a program must stand still for an absence, in seconds. By then, the other side has closed its connection."""
@@ -32,7 +29,7 @@ async def watch_absences(session: Session, room: Room, on_absence: Callable[[Rea
     while session.state != "closed":
         wall, monotonic = time.time(), time.monotonic()
         with suppress(TimeoutError):
-            async with timeout_after(CHECK_SECONDS):
+            async with asyncio.timeout(CHECK_SECONDS):
                 await changed.wait()
         elapsed, is_joined = time.monotonic() - monotonic, session.state == "joined"
         is_away = elapsed > SUSPENDED_SECONDS or (is_joined and offline_seconds > OFFLINE_SECONDS)

@@ -1,7 +1,5 @@
 """Peers who have lost their node, but whose peer-to-peer connection still works, by the rules of palaver-absent-peers.ts."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress

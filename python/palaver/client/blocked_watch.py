@@ -1,7 +1,5 @@
 """Detection of a client whose signaling works while none of its media connections does."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from contextlib import suppress

@@ -4,8 +4,6 @@ async with connect(url, token) as client:
     await Bot(client, room="garden").run(seconds=10)
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Mapping
@@ -27,7 +25,6 @@ from palaver.client.reconnector import repeat_while_busy
 from palaver.client.recording import Kind, Recorder
 from palaver.errors import PalaverError
 from palaver.rtc.patterns import TestPicture, TestTone
-from palaver.timeouts import timeout_after
 
 Mode = Literal["media", "p2p"]
 CALL_KINDS: Final[dict[Mode, Literal["node", "p2p"]]] = {"media": "node", "p2p": "p2p"}
@@ -114,7 +111,7 @@ class Bot:
             else:
                 await self._start_media_call()
             with contextlib.suppress(TimeoutError):
-                async with timeout_after(seconds):
+                async with asyncio.timeout(seconds):
                     await self._stopped.wait()
             if event_task.done():
                 event_task.result()

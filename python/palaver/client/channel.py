@@ -1,7 +1,5 @@
 """Named channel for text and bytes to the peers of a peer-to-peer room. Does not import aiortc."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import deque
@@ -15,7 +13,6 @@ from palaver.base.time_slice import TimeSlice
 from palaver.client.channel_stream import WINDOW_BYTES
 from palaver.client.errors import ChannelError
 from palaver.client.events import Event
-from palaver.timeouts import timeout_after
 
 if TYPE_CHECKING:
     from palaver.client.media_context import MediaContext
@@ -184,7 +181,7 @@ class Channel:
     async def _linger(self) -> None:
         try:
             with suppress(TimeoutError):
-                async with timeout_after(LINGER_SECONDS):
+                async with asyncio.timeout(LINGER_SECONDS):
                     await _wait_for_all([link.flush() for link in self._links])
         finally:
             self.end()

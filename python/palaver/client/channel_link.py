@@ -13,8 +13,6 @@ the current connection, and only then do they carry pieces.
 | a stream that has ended arrives again | its data channel closes |
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 import secrets

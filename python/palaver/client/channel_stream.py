@@ -4,8 +4,6 @@ The frames are those of docs/writing-a-client.md. A reliable stream outlasts its
 it is acknowledged and repeats it on the next data channel, and the receiver drops the pieces that it already has.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict, deque
 from dataclasses import dataclass, field
 from io import BytesIO

@@ -1,7 +1,5 @@
 """Channels of a client, and their links in its peer-to-peer calls."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from functools import partial

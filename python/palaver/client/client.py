@@ -1,7 +1,5 @@
 """Client API: connection, room, requests, events and media of one participant."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

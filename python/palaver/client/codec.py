@@ -1,7 +1,5 @@
 """JSON-RPC 2.0 messages of the client, as JSON or MessagePack (protocol § 1)."""
 
-from __future__ import annotations
-
 import dataclasses
 import secrets
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Renewal of a client's token and TURN credentials before they expire."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import inspect
@@ -17,7 +15,6 @@ from typing import Any
 
 from palaver.client.errors import RequestRefused, TokenUnavailable
 from palaver.client.lease_keeper import now_ms
-from palaver.timeouts import timeout_after
 
 Token = str | Callable[[], str | Awaitable[str]]
 """Token, or a function that returns a fresh one, with or without `async`. The function must not block the event loop."""
@@ -84,7 +81,7 @@ class Credentials:
     def _claim(self, *path: str) -> object:
         try:
             return reduce(getitem, path, json.loads(base64.urlsafe_b64decode(self._token.split(".")[1] + "==")))
-        except (LookupError, TypeError, ValueError):
+        except LookupError, TypeError, ValueError:
             return None
 
     def update_token(self, token: str | None) -> None:
@@ -119,7 +116,7 @@ async def _call_token_function(source: Callable[[], object]) -> str:
     task = asyncio.current_task()
     earlier_cancellations = 0 if task is None else task.cancelling()
     try:
-        async with timeout_after(TOKEN_SECONDS) as timeout:
+        async with asyncio.timeout(TOKEN_SECONDS) as timeout:
             result = source()  # not in a thread, because the function may use the event loop or an SQLite connection
             if inspect.isawaitable(result):
                 result = await result

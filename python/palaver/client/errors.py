@@ -12,8 +12,6 @@ palaver.errors.PalaverError
     └── MediaEnded         the track, the producer or the call is closed
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from palaver.errors import PalaverError

@@ -1,7 +1,5 @@
 """Events of a room, and the queue from which the application reads them."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Mapping

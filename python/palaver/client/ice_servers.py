@@ -1,7 +1,5 @@
 """Choice among a room's ICE servers for aiortc, which uses one STUN URL and one TURN URL, and waits for both before it offers."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, Literal

@@ -1,7 +1,5 @@
 """The client's own leases: their renewal, and their end by the clock."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable, Coroutine
@@ -15,7 +13,6 @@ from palaver.client.events import Event
 from palaver.client.peer_requests import SendRequest
 from palaver.client.room import Lease, Leases
 from palaver.protocol.methods.lease import MAX_HOLD_MS, MIN_TTL_MS
-from palaver.timeouts import timeout_after
 
 MAX_ENDED: Final = 1000
 """Number of own ended leases that are remembered, so that no late message brings one back."""
@@ -66,7 +63,7 @@ class LeaseKeeper:
         name, number = params["name"], params.get("number")
         shown = self.leases.prune().get(name)
         with suppress(TimeoutError):
-            async with timeout_after(seconds), self._turns.setdefault(name, asyncio.Lock()):
+            async with asyncio.timeout(seconds), self._turns.setdefault(name, asyncio.Lock()):
                 if method == "release":
                     if (lease := shown or self.leases.prune().get(name)) and number in (None, lease.number):
                         params = params | {"number": lease.number}  # spares the next holder
@@ -109,7 +106,7 @@ class LeaseKeeper:
             await asyncio.sleep(min(tried_at + interval_ms - now_ms(), hold.left_ms()) / 1000)
             tried_at = now_ms()
             try:
-                async with timeout_after(hold.left_ms() / 1000), self._turns.setdefault(name, asyncio.Lock()):
+                async with asyncio.timeout(hold.left_ms() / 1000), self._turns.setdefault(name, asyncio.Lock()):
                     if self._holds.get(name) is hold and hold.left_ms() > 0 and hold.ttl_ms > MAX_HOLD_MS:
                         ttl_ms = max(MIN_TTL_MS, hold.ttl_ms - round(now_ms() - hold.sent_at))
                         params = {"name": name, "number": hold.lease.number, "ttlMs": ttl_ms}

@@ -4,8 +4,6 @@ The client sends on one peer connection and receives up to 32 tracks on each fur
 lost, all connections are replaced, and all tracks restored. Others notice only a pause, because producers keep their ids.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import Counter

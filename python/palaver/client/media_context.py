@@ -1,7 +1,5 @@
 """Shared state of publications, subscriptions and peer-to-peer calls: the client, the local tracks, and background tasks."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine
 from functools import partial
 from typing import Any, Protocol

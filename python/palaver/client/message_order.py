@@ -1,7 +1,5 @@
 """Order of one sender's messages across network faults: the sender repeats lost ones, and the receiver marks late ones."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from operator import itemgetter
 from typing import Any, Final

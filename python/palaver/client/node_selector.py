@@ -1,7 +1,5 @@
 """Order in which a client tries the URLs of nodes."""
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Collection, Iterable

@@ -1,7 +1,5 @@
 """Peer-to-peer offers that no call has taken yet. Does not import aiortc, because every client has an inbox."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from palaver.client.events import Event

@@ -1,13 +1,11 @@
 """Peer-to-peer call with one other participant: its tracks, its connection and its descriptions."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from time import monotonic
-from typing import Any, TypeVar
+from typing import Any
 
 from aiortc import MediaStreamTrack, RTCDataChannel, RTCPeerConnection, RTCRtpTransceiver, RTCSessionDescription
 from msgspec import Struct
@@ -32,9 +30,6 @@ from palaver.protocol.sdp.text import ParsedSdp
 from palaver.rtc import CODECS, FanOut, SenderTrack, apply_description, close_connection, received_packets
 from palaver.rtc.connection import add_candidate, mline_of
 from palaver.rtc.timeline import Media
-from palaver.timeouts import timeout_after
-
-T = TypeVar("T")
 
 _SOURCES = {"audio": ("microphone", "screenAudio"), "video": ("camera", "screen")}
 """Track sources of each kind: that of an ordinary media section, and that of one with `a=content:slides` (RFC 4796)."""
@@ -188,7 +183,7 @@ class PeerCall:
     async def connected(self, seconds: float = 30.0) -> None:
         """Wait until media can flow. Raise MediaEnded, with the cause if one is known."""
         try:
-            async with timeout_after(seconds):
+            async with asyncio.timeout(seconds):
                 while self.state != "connected":
                     if self.state in ("failed", "closed"):
                         raise self._failure(f"is {self.state}")
@@ -679,7 +674,7 @@ class PeerCall:
             sent.outlet = None
 
 
-def _notify(callback: Callable[[T], None], value: T) -> None:
+def _notify[T](callback: Callable[[T], None], value: T) -> None:
     """Call a function of the program. Its exception must not interrupt aiortc in the middle of a description."""
     try:
         callback(value)

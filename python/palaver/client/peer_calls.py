@@ -1,7 +1,5 @@
 """Peer-to-peer calls of a client. Offers, answers and candidates go through the room, media goes directly between the peers."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Mapping, Sequence

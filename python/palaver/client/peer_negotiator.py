@@ -17,8 +17,6 @@ such as a page that has to yield, closes its connection and answers with a new o
 can overtake the answer. While an offer is open, the alert therefore does not prove a hang-up.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import deque
@@ -32,7 +30,6 @@ from palaver.client.media_context import MediaContext
 from palaver.client.offer_inbox import TRANSPORT
 from palaver.client.peer_call import PeerCall
 from palaver.protocol.sdp import SdpError
-from palaver.timeouts import timeout_at
 
 ANSWER_SECONDS = 5.0
 """Time after which an unanswered offer is repeated for the first time, in seconds."""
@@ -170,7 +167,7 @@ class PeerNegotiator:
             self._deadline = asyncio.get_running_loop().time() + seconds
         self._changed.clear()
         try:
-            async with timeout_at(self._deadline):
+            async with asyncio.timeout_at(self._deadline):
                 await self._changed.wait()
         except TimeoutError:
             return not self._changed.is_set()

@@ -4,8 +4,6 @@ Request and answer are messages to one peer (protocol § 5). Each is delivered o
 method is executed twice.
 """
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import logging
@@ -19,7 +17,6 @@ from palaver.client.codec import new_id
 from palaver.client.errors import ClientError, PeerRefused, RequestRefused, RequestTimeout, SessionLost
 from palaver.client.events import Event
 from palaver.client.room import Peer, Room
-from palaver.timeouts import timeout_after
 
 REQUEST_TOPIC: Final = "palaver.ask"
 ANSWER_TOPIC: Final = "palaver.answer"
@@ -59,7 +56,7 @@ class PeerRequests:
         id = new_id()
         request = self._pending[id] = _PendingPeerRequest(peer, method, asyncio.get_running_loop().create_future())
         try:
-            async with timeout_after(seconds):
+            async with asyncio.timeout(seconds):
                 await self._send(peer, REQUEST_TOPIC, {"id": id, "method": method, "params": params}, seconds)
                 return await request.answer
         except TimeoutError:

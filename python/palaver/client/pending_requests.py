@@ -5,8 +5,6 @@ refuses the rest of that queue until a request restarts it. A request that a lat
 before release 0.9, fails instead of being repeated. `palaver-requests.ts` has the same rules.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable, Iterable, Iterator

@@ -1,7 +1,5 @@
 """Placement of a client's subscriptions on its receiving connections, within the limits of the node. Does no I/O."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence

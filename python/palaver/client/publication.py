@@ -1,7 +1,5 @@
 """Track that the client sends to the room."""
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from aiortc import MediaStreamTrack

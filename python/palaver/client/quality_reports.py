@@ -1,7 +1,5 @@
 """Periodic reports of a client's packet loss and delay, by which the node rates its connection."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Sequence

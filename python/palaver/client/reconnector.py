@@ -1,19 +1,16 @@
 """Reconnection after a lost socket: backoff with jitter, and staggered attempts at several nodes (RFC 8305 § 5)."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Awaitable, Callable, Coroutine, Iterator, Mapping
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 from palaver.client.errors import ClientError, ConnectionLost, RequestRefused, RequestTimeout, TokenUnavailable
 from palaver.client.events import Event
 from palaver.client.node_selector import NodeSelector
 from palaver.client.websocket import SessionSocket
 from palaver.protocol.close_codes import CloseCode
-from palaver.timeouts import timeout_after
 
 FIRST_ATTEMPT_JITTER_SECONDS = 0.1
 """Maximum random delay of the first attempt, in seconds, because many clients may have lost the same node."""
@@ -49,8 +46,6 @@ UNAUTHENTICATED = frozenset({CloseCode.BAD_TOKEN, CloseCode.TOO_MANY_ERRORS})
 """Close codes of a socket that has been without a session for too long, or for too many requests. A bad token gets an error
 reply."""
 
-T = TypeVar("T")
-
 
 def _requested_seconds(error: ClientError) -> float:
     return float(error.data.get("afterMs") or 0) / 1000 if isinstance(error, RequestRefused) else 0.0
@@ -76,7 +71,7 @@ def join_retry_seconds(error: ClientError, rng: random.Random) -> float | None:
     return min(max(_requested_seconds(error), rng.uniform(RETRY_SECONDS / 2, RETRY_SECONDS)), RETRY_LIMIT_SECONDS)
 
 
-async def repeat_while_busy(join: Callable[[], Coroutine[Any, Any, T]], is_stopped: Callable[[], bool]) -> T:
+async def repeat_while_busy[T](join: Callable[[], Coroutine[Any, Any, T]], is_stopped: Callable[[], bool]) -> T:
     """Call `join` until a busy node admits the client, or `is_stopped`. Unlike `wait=True`, raise every other error at once."""
     while True:
         try:
@@ -168,7 +163,7 @@ class Reconnector:
         async def attempt(url: str) -> SessionSocket:
             pending.add(url)
             try:
-                async with timeout_after(self._timeout(url)):
+                async with asyncio.timeout(self._timeout(url)):
                     return await self.connect(url)
             except TimeoutError:
                 raise ConnectionLost(1006, f"cannot connect to {url}: no answer in time") from None
@@ -207,7 +202,7 @@ def _stagger_seconds(count: int) -> float:
     return STAGGER_SECONDS * (1 if count < 3 else 5 * (count - 2))
 
 
-async def first_success(attempts: Iterator[Coroutine[Any, Any, T] | float], discard: Callable[[T], None]) -> T:
+async def first_success[T](attempts: Iterator[Coroutine[Any, Any, T] | float], discard: Callable[[T], None]) -> T:
     """Race connection attempts as in Happy Eyeballs: start the next when one fails or is slow. Return the first result.
 
     The other attempts are cancelled, and results that they still produce are passed to `discard`. If all fail, raise the last
@@ -247,7 +242,7 @@ async def first_success(attempts: Iterator[Coroutine[Any, Any, T] | float], disc
                 discard(late)
 
 
-async def _wait_for_first(running: set[asyncio.Task[T]], seconds: float | None) -> set[asyncio.Task[T]]:
+async def _wait_for_first[T](running: set[asyncio.Task[T]], seconds: float | None) -> set[asyncio.Task[T]]:
     """Wait for the first completed attempt, or until the timeout.
 
     After a stall of the event loop, wait once more, because answers may not have been read yet.

@@ -4,8 +4,6 @@ Video keeps its timestamps. Gaps in the audio are filled with silence to keep bo
 The owner must `await close()`, or the file is incomplete.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor

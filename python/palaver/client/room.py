@@ -1,7 +1,5 @@
 """State of a room at the client, updated from events. Does no I/O."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, Final

@@ -4,8 +4,6 @@ Connects, joins, sends requests and heartbeats, updates the room's state and det
 reconnects to the same node or another one. The session is resumed if a node still has it; otherwise the client joins again.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math
@@ -39,7 +37,6 @@ from palaver.client.room import Room
 from palaver.client.websocket import SessionSocket
 from palaver.protocol.close_codes import CLOSING_METHOD, KEEPALIVE_METHOD, RESET_METHOD, CloseCode
 from palaver.protocol.methods.session import KEEP_WAITING_SECONDS
-from palaver.timeouts import timeout_after
 
 if TYPE_CHECKING:
     from aiortc import RTCDataChannel, RTCPeerConnection
@@ -254,7 +251,7 @@ class Session:
     async def _sleep(self, seconds: float) -> None:
         """Wait for `seconds`, or until the session ends."""
         with suppress(TimeoutError):
-            async with timeout_after(seconds):
+            async with asyncio.timeout(seconds):
                 await self.ended.wait()
 
     async def attempt(self, *, keep_waiting: bool = False) -> None:
@@ -851,7 +848,7 @@ class Session:
         """Wait before a refused join is repeated. Stop early if the node goes away, because the delay is for that node only."""
         connection = self._socket
         with suppress(TimeoutError):
-            async with timeout_after(seconds):
+            async with asyncio.timeout(seconds):
                 if connection is not None:
                     await connection.closed.wait()
                     if connection.close_error is not None and connection.close_error.code not in UNAUTHENTICATED:

@@ -1,7 +1,5 @@
 """Producer of another participant that the client receives."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Protocol
 

@@ -1,7 +1,5 @@
 """Peer connection with the media node."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Callable

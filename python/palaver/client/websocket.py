@@ -4,8 +4,6 @@ The listener is called synchronously as frames arrive. After `connect`, the owne
 `on_close`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ipaddress
 import logging
@@ -27,7 +25,6 @@ from palaver.client.errors import ConnectionLost
 from palaver.client.node_selector import with_room_hint
 from palaver.protocol.close_codes import RESET_SUBPROTOCOL, CloseCode
 from palaver.settings.addresses import can_bind, is_address
-from palaver.timeouts import timeout_after
 
 MAX_MESSAGE_BYTES = 64 * 1024 * 1024
 """Maximum size of a received message, in bytes. Fits the snapshot of a thousand participants with maximal attributes."""
@@ -165,7 +162,7 @@ class WebSocket(WSListener):
             resolves_name = not proxy and not is_address(urlsplit(url).hostname or "")
             if tls is None and urlsplit(url).scheme == "wss":
                 tls = default_trust()
-            async with timeout_after(seconds), _HangUpFilter.installed():
+            async with asyncio.timeout(seconds), _HangUpFilter.installed():
                 _, opened = await ws_connect(
                     lambda: websocket,
                     with_room_hint(url, room, spreads=spreads),

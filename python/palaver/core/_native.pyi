@@ -43,7 +43,7 @@ from collections.abc import Set as AbstractSet
 from ipaddress import IPv4Address, IPv6Address
 from mmap import mmap
 from os import PathLike
-from typing import Any, Final, Generic, Literal, Self, TypeAlias, TypedDict, TypeVar, final, overload, type_check_only
+from typing import Any, Final, Literal, Self, TypedDict, final, overload, type_check_only
 
 from typing_extensions import disjoint_base
 
@@ -85,9 +85,8 @@ __all__ = [
     "sign_ticket",
 ]
 
-_T = TypeVar("_T")
-_Changes: TypeAlias = State | bytes | tuple[int, int, Any] | list[Any] | None
-_Address: TypeAlias = tuple[str, int]
+type _Changes = State | bytes | tuple[int, int, Any] | list[Any] | None
+type _Address = tuple[str, int]
 
 IS_DEBUG_BUILD: Final[bool]
 """Whether this library was built for the tests: with assertions, and with few optimizations."""
@@ -357,7 +356,7 @@ class FanoutStrategy:
     """
 
     def __new__(cls, *, seed: int | None = None) -> FanoutStrategy: ...
-    def select_targets(self, nodes: Iterable[_T], k: int, *, weights: Sequence[float] | None = None) -> list[_T]:
+    def select_targets[T](self, nodes: Iterable[T], k: int, *, weights: Sequence[float] | None = None) -> list[T]:
         """Return ``k`` different elements of ``nodes``, or all if there are fewer. Every subset is equally likely.
 
         Takes O(k) for a list (Floyd's method); other iterables are converted to a list first. The order of the result has no
@@ -381,16 +380,16 @@ class GossipStrategy:
     """
 
     def __init__(self, place: NodeMetadata | None = None, *, seed: int | None = None) -> None: ...
-    def select_peer(self, node_list: Iterable[_T]) -> _T | None:
+    def select_peer[T](self, node_list: Iterable[T]) -> T | None:
         """Return one peer, or None if ``node_list`` is empty. The list should not contain the own node."""
-    def select_peers(
+    def select_peers[T](
         self,
-        node_list: Iterable[_T],
+        node_list: Iterable[T],
         k: int,
         *,
         weights: Sequence[float] | None = None,
         place: NodeMetadata | None = None,
-    ) -> list[_T]:
+    ) -> list[T]:
         """Return ``k`` different peers, or all if there are fewer. ``place`` replaces the strategy's own for this call.
 
         ``weights`` apply within the own zone and outside of it, as in FanoutStrategy, whose exceptions are also raised.
@@ -1372,8 +1371,6 @@ __all__ += [
     "upgrade_request",
 ]  # fmt: skip
 
-_L = TypeVar("_L", bound="RoomEventListener")
-
 @final
 class LoadRun:
     """Load generator that executes a plan on a native thread, so that the benchmark does not measure Python.
@@ -1627,15 +1624,15 @@ class RoomEventListener:
     corked: bool
     """Whether events wait in the room's log instead of going to the client, because a reply, as to a join, must be sent first."""
 
-def broadcast_event(
-    listeners: list[_L],
-    but: _L | None,
+def broadcast_event[L: "RoomEventListener"](
+    listeners: list[L],
+    but: L | None,
     seq: int,
     frame: Callable[[bool], bytes],
     droppable: bool,
     frame_after: Callable[[bool, int], bytes] | None = None,
     /,
-) -> list[_L]:
+) -> list[L]:
     """Send the room event with sequence number ``seq`` to all listeners except ``but``. Takes 0.05 µs per listener.
 
     Return the listeners that did not get the event: those that are disconnected, hold events back (``corked``), or already have
@@ -2404,13 +2401,13 @@ class Outbox:
         """Drop the queue. Frames are never cut, so the stream stays well-formed."""
 
 @final
-class Outboxes(Generic[_T]):
+class Outboxes[T]:
     """State that the outboxes of one event loop share: the ones due for writing, and counters.
 
     ``_T`` is the subclass of Outbox.
     """
 
-    def __new__(cls, wake: Callable[[], object], long_bytes: int, piece_bytes: int) -> Outboxes[_T]:
+    def __new__(cls, wake: Callable[[], object], long_bytes: int, piece_bytes: int) -> Outboxes[T]:
         """Create the shared state. ``wake`` is called when the first outbox has frames to write, and must schedule ``flush``."""
 
     long_bytes: int
@@ -2429,7 +2426,7 @@ class Outboxes(Generic[_T]):
         second, because a message counts as sent at the ``now`` of the previous call.
         """
 
-    def flush(self) -> list[tuple[_T, bytes]]:
+    def flush(self) -> list[tuple[T, bytes]]:
         """Write the outboxes that are due, without blocking.
 
         For four or more, one system call serves up to 256 of them (io_uring(7)), if the kernel permits.

@@ -1,8 +1,6 @@
 # The package palaver-core omits the rest of this file.
 """Former names of the classes and functions in `palaver.native`, which `palaver.core` exports for existing programs."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Self
 

@@ -1,7 +1,5 @@
 """Cluster member for programs on asyncio. Needs only the standard library and the native core."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import itertools
@@ -15,7 +13,7 @@ from concurrent.futures import Future
 from contextlib import suppress
 from pathlib import Path
 from time import monotonic
-from typing import Any, Final, Self, TypedDict, TypeVar, Unpack
+from typing import Any, Final, Self, TypedDict, Unpack
 
 from palaver.base.storage.private_file import lock_directory
 from palaver.base.tasks import TaskSet
@@ -51,11 +49,8 @@ from palaver.core.join_status import JoinStatus, is_ip_address, restate_for_secr
 from palaver.core.shared_map import SharedMap
 from palaver.core.types import EngineSetting
 from palaver.errors import SettingsError
-from palaver.timeouts import timeout_after, timeout_at
 
 log = logging.getLogger(__name__)
-T = TypeVar("T")
-Key = TypeVar("Key", bound=str | bytes)
 
 Payload = bytes | bytearray | memoryview
 RequestHandler = Callable[[str, bytes], Awaitable[Payload]]
@@ -216,7 +211,7 @@ class AsyncCluster:
             self._send_heartbeats(self._driver, min(3.0, *self._stall_limits) / 10)
         try:
             with suppress(TimeoutError):
-                async with timeout_after(self._join_timeout):
+                async with asyncio.timeout(self._join_timeout):
                     while not (self._is_subscribed or self._stop_reason):
                         await self._wait_for_news()
         except BaseException:
@@ -342,7 +337,7 @@ class AsyncCluster:
         self._driver.set_tags(dict(tags))
         self._loop.call_soon_threadsafe(self._view_changed.set)  # a member gets no `ViewChanged` for its own tags
 
-    async def shards(
+    async def shards[Key: str | bytes](
         self, keys: Iterable[Key], *, tags: Mapping[str, str] | None = None
     ) -> AsyncIterator[tuple[frozenset[Key], frozenset[Key]]]:
         """Yield the keys that this member has gained and lost, among the living members with all of `tags`. This is no lock.
@@ -381,7 +376,7 @@ class AsyncCluster:
             self._map = SharedMap(MapReplica(self._driver))
         shared, accepts_loss = self._map, self._map._has_reported_loss
         try:
-            async with timeout_after(timeout):
+            async with asyncio.timeout(timeout):
                 while not shared._replica.is_loaded:
                     await self._wait_for_news()
                     self._check_running()
@@ -403,7 +398,7 @@ class AsyncCluster:
         if monotonic() < self._slice.ends_at:
             try:  # `_with_room` costs more than a small broadcast
                 self._driver.broadcast(payload if type(payload) is bytes else _as_bytes(payload), urgent=urgent)
-            except (CapacityError, StoppedError):
+            except CapacityError, StoppedError:
                 pass
             else:
                 return
@@ -425,7 +420,7 @@ class AsyncCluster:
         Raise TimeoutError, or RequestError if the member is lost, restarts, or refuses the request. The member may then have
         received the request, but never gets it twice.
         """
-        async with timeout_after(timeout):
+        async with asyncio.timeout(timeout):
             if is_own := node_id == self._node_id:
                 self._check_running()
                 id, payload = next(self._own_request_ids), _own_payload(payload)
@@ -481,7 +476,7 @@ class AsyncCluster:
             raise TimeoutError(f"the broadcasts have not reached the cluster: {self._join.explain()}")
         return list(flushed.unconfirmed)
 
-    async def _with_room(self, send: Callable[..., T], *arguments: Any, **options: Any) -> T:
+    async def _with_room[T](self, send: Callable[..., T], *arguments: Any, **options: Any) -> T:
         if monotonic() >= self._slice.ends_at:
             await self._slice.share()
         while True:
@@ -626,7 +621,7 @@ class AsyncCluster:
         return None
 
     async def _run_handler(self, handler: RequestHandler, request: RequestReceived) -> None:
-        reply, expiry = None, timeout_at(request.deadline)
+        reply, expiry = None, asyncio.timeout_at(request.deadline)
         try:
             async with expiry:
                 reply = await handler(request.origin, request.payload)
@@ -669,7 +664,7 @@ def _stored_keys(state_dir: str | os.PathLike[str] | None) -> KeyManager | None:
         raise OSError(str(error)) from None
 
 
-async def _call_in_thread(function: Callable[..., T], *arguments: Any) -> T:
+async def _call_in_thread[T](function: Callable[..., T], *arguments: Any) -> T:
     """Call a blocking function in a thread of its own, or in this thread once the interpreter is shutting down."""
     result: Future[T] = Future()
     try:  # after Ctrl-C, the thread of an executor would delay the exit until the function has returned
@@ -679,7 +674,7 @@ async def _call_in_thread(function: Callable[..., T], *arguments: Any) -> T:
     return await asyncio.wrap_future(result)
 
 
-def run_call(result: Future[T], function: Callable[..., T], arguments: tuple[Any, ...]) -> None:
+def run_call[T](result: Future[T], function: Callable[..., T], arguments: tuple[Any, ...]) -> None:
     """Call a function and put its outcome into `result`, unless `result` has been cancelled."""
     if result.set_running_or_notify_cancel():
         try:

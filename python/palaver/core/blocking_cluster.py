@@ -1,7 +1,5 @@
 """Cluster member for programs without asyncio: an `AsyncCluster` on a thread, which follows its process's forks and exit."""
 
-from __future__ import annotations
-
 import asyncio
 import atexit
 import inspect
@@ -14,16 +12,15 @@ from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterat
 from concurrent.futures import Future
 from contextlib import suppress
 from queue import SimpleQueue
-from typing import Any, Final, Self, TypeVar, Unpack
+from typing import Any, Final, Self, Unpack
 
 from palaver.core._native import ClusterDriver, KeyManager
-from palaver.core.async_cluster import AsyncCluster, ClusterOptions, Key, Payload, run_call
+from palaver.core.async_cluster import AsyncCluster, ClusterOptions, Payload, run_call
 from palaver.core.errors import ArgumentError, CapacityError, RequestError, StoppedError
 from palaver.core.events import Event, Member, Stopped
 from palaver.core.shared_map import SharedMap
 
 log = logging.getLogger(__name__)
-T = TypeVar("T")
 
 EventCallback = Callable[[Event], object]
 RequestCallback = Callable[[str, bytes], Payload]
@@ -181,7 +178,7 @@ class BlockingCluster:
         """Replace the tags of this member. Raise ArgumentError if they exceed 16 KiB."""
         self._started_cluster().set_tags(tags)
 
-    def shards(
+    def shards[Key: str | bytes](
         self, keys: Iterable[Key], *, tags: Mapping[str, str] | None = None
     ) -> Iterator[tuple[frozenset[Key], frozenset[Key]]]:
         """Yield the keys that this member has gained and lost, as `AsyncCluster.shards` does. This is no lock."""
@@ -280,7 +277,7 @@ class _MemberThread(threading.Thread):
         if self._stop_reason is not None:
             raise StoppedError(f"this member has stopped: {self._stop_reason}")
 
-    def call(self, coroutine: Coroutine[Any, Any, T]) -> T:
+    def call[T](self, coroutine: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine in the loop and return its result. Cancel the coroutine if a signal handler raises an exception."""
         result = None
         try:
@@ -294,7 +291,7 @@ class _MemberThread(threading.Thread):
                     self._loop.call_soon_threadsafe(_cancel_task_of, coroutine)
             raise
 
-    def _submit(self, coroutine: Coroutine[Any, Any, T]) -> Future[T]:
+    def _submit[T](self, coroutine: Coroutine[Any, Any, T]) -> Future[T]:
         with self._lock:
             if self._stop_reason is not None:
                 coroutine.close()
@@ -380,7 +377,7 @@ class _MemberThread(threading.Thread):
         return is_complete
 
 
-async def _next_item(iterator: AsyncIterator[T]) -> T | None:
+async def _next_item[T](iterator: AsyncIterator[T]) -> T | None:
     return await anext(iterator, None)
 
 
@@ -426,7 +423,7 @@ class _CallbackThreads:
         for _ in self.threads:
             self._calls.put(None)
 
-    async def submit(self, function: Callable[..., T], *arguments: Any) -> Future[T]:
+    async def submit[T](self, function: Callable[..., T], *arguments: Any) -> Future[T]:
         """Wait for room, and queue a call."""
         await self._room.acquire()
         result: Future[T] = Future()

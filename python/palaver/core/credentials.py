@@ -1,7 +1,5 @@
 """Credentials of a cluster member: its key file, and its admission by a shared secret."""
 
-from __future__ import annotations
-
 import hmac
 from pathlib import Path
 from typing import Final

@@ -1,7 +1,5 @@
 """Exceptions of the native core, which imports them by name."""
 
-from __future__ import annotations
-
 from palaver.errors import PalaverError
 
 

@@ -4,8 +4,6 @@ The native core creates them by name, with the fields in the order of this modul
 ``case ViewChanged(changes=changes)``. Node ids are strings, times are in seconds.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Literal

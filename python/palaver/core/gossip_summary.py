@@ -1,7 +1,5 @@
 """Totals of a MetricsTracker. In palaver-rtc, this module imports msgspec, and is therefore imported on first use."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from importlib.util import find_spec
 from typing import TYPE_CHECKING

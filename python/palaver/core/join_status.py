@@ -1,7 +1,5 @@
 """Progress of a member's join, and the explanation of what keeps the member from joining."""
 
-from __future__ import annotations
-
 import ipaddress
 import logging
 import socket

@@ -1,7 +1,5 @@
 """Counters of gossip, heartbeats and suspicions for each member of the cluster."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -4,20 +4,16 @@ The native core calls the functions of this module by name. The classes keep the
 `dataclasses.asdict` call it to copy a dict.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import wraps
 from operator import itemgetter
-from typing import Any, NoReturn, TypeVar, cast
+from typing import Any, NoReturn, cast
 
 from palaver.core._native import Beat, MembershipTable, Merged, NodeRecord, NodeTable, ProductionNode
 from palaver.core.errors import ArgumentError
 from palaver.core.metrics_tracker import MetricsTracker as MetricsTracker
 from palaver.core.parts import NodeParts, TableWriter, encode_changes, table_of_store  # noqa: F401 - called by name
 from palaver.core.types import Members, Row
-
-Method = TypeVar("Method", bound=Callable[..., Any])
 
 
 class SignedMembers(dict[str, Row]):
@@ -27,7 +23,7 @@ class SignedMembers(dict[str, Row]):
     """Cluster name and encoded records."""
 
 
-def _after_sorting(method: Method, *, writes: bool = False) -> Method:
+def _after_sorting[Method: Callable[..., Any]](method: Method, *, writes: bool = False) -> Method:
     """Wrap a method of dict whose result depends on the order of the rows. `writes`: the method can store a value."""
 
     @wraps(method)

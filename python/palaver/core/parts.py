@@ -11,7 +11,6 @@ from weakref import WeakValueDictionary, ref
 from palaver.base.time_slice import TimeSlice
 from palaver.core._native import GossipMessage, KeyManager, MembershipTable, ProductionNode, State
 from palaver.core.errors import StoppedError
-from palaver.timeouts import timeout_after
 
 MAX_LOG_ENTRIES: Final = 4_096
 """Maximum number of entries in a table's log between two snapshots, which bounds the time of a replay."""
@@ -60,7 +59,7 @@ class NodeParts:
         await self._send(peer, "hello", node.gossip_message().encode())
         time_slice = TimeSlice()
         try:
-            async with timeout_after(1) as greeting:
+            async with asyncio.timeout(1) as greeting:
                 while True:
                     await time_slice.share()
                     payload = await self.transport.receive(peer)

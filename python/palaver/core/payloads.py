@@ -9,8 +9,6 @@
 The native core calls these functions by name, unless the payload is bytes without the marker (rust/bindings/src/payload.rs).
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any, Final
 

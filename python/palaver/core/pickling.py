@@ -1,7 +1,5 @@
 """Classes of the core that refuse `pickle` and `copy`, each with the reason. Classes that are values define `__reduce__`."""
 
-from __future__ import annotations
-
 import copyreg
 from typing import Any, Final, NoReturn
 

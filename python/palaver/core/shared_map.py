@@ -1,7 +1,5 @@
 """Map that the members of a cluster replicate, and the iterator over its changes. Storage, merge and repair are native."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import threading

@@ -1,7 +1,5 @@
 """Construction of the adapters (doors) for WHIP, WHEP and LiveKit that the settings enable, and of the route for recordings."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Awaitable, Callable
 from functools import partial

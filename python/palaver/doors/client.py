@@ -1,11 +1,9 @@
 """Socketless client of the signaling protocol, through which the WHIP and LiveKit adapters (doors) act inside the node."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Coroutine
-from typing import Any, Final, Self, TypeVar
+from typing import Any, Final, Self
 
 import msgspec
 from msgspec import Raw, Struct
@@ -22,7 +20,6 @@ from palaver.protocol.types import Params
 from palaver.signaling.ports import GOING_AWAY, SOCKET_LOST, Connection, FastPathHandler
 
 log = logging.getLogger(__name__)
-R = TypeVar("R")
 
 REPLY_SECONDS: Final = 15.0
 """Timeout for a reply, in seconds. Longer than the node's own timeouts, such as media.answer_seconds by default."""
@@ -205,7 +202,7 @@ class InProcessClient(Outbox):
 
     # --- for the protocol adapter ---
 
-    async def call(self, method: str, params: Params, result: type[R], *, attempts: int = BUSY_ATTEMPTS) -> R:
+    async def call[R](self, method: str, params: Params, result: type[R], *, attempts: int = BUSY_ATTEMPTS) -> R:
         """Send a request and return its result. Raise RequestRefused, also if the connection ends before the reply.
 
         The request is sent up to `attempts` times while the node is busy.
@@ -217,7 +214,7 @@ class InProcessClient(Outbox):
                 await asyncio.sleep(refusal.retry_seconds)
         return await self._call_once(method, params, result)
 
-    async def _call_once(self, method: str, params: Params, result: type[R]) -> R:
+    async def _call_once[R](self, method: str, params: Params, result: type[R]) -> R:
         if not self.is_open:
             raise RequestRefused("the connection is closed", "unavailable")
         table, id = self._gateway.table, self._last_id + 1
@@ -231,7 +228,7 @@ class InProcessClient(Outbox):
             table.wheel.discard(deadline)
             del self._pending[id]
 
-    async def try_call(self, method: str, params: Params, result: type[R]) -> R | None:
+    async def try_call[R](self, method: str, params: Params, result: type[R]) -> R | None:
         """Send a request and return its result, or None if the request is refused."""
         try:
             return await self.call(method, params, result)

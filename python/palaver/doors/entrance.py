@@ -1,7 +1,5 @@
 """Description of an entrance: the HTTP routes of another protocol, and what the guard must check before their handler runs."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Literal

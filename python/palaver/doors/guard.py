@@ -1,14 +1,12 @@
 """Checks that every request of another protocol (door) passes before its handler runs, and bounded access to its data."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
 from contextlib import contextmanager
 from functools import partial
 from http import HTTPStatus
-from typing import Final, NamedTuple, TypeVar, cast
+from typing import Final, NamedTuple, cast
 
 from aiohttp import web
 from aiohttp.http import HttpProcessingError
@@ -28,7 +26,6 @@ from palaver.protocol.errors import ProtocolError
 from palaver.rooms.rights import Claims
 from palaver.signaling.admission import RequestBudget
 from palaver.signaling.plane import SignalingPlane
-from palaver.timeouts import timeout_after
 
 SMALL_BODY_BYTES: Final = 16 * 1024
 """Size of a request body that counts against no byte rate limit, in bytes: the SDP offer of a browser. Requests without a token
@@ -48,10 +45,6 @@ out, and the doors' other requests must keep their own share."""
 REPLY_SECONDS: Final = DOOR_SECONDS - 2.0
 """Time in which the reply to an HTTP request must be ready, in seconds. The gateway closes the socket at DOOR_SECONDS."""
 _RETRYABLE: Final = (HTTPStatus.SERVICE_UNAVAILABLE, HTTPStatus.TOO_MANY_REQUESTS)
-
-A = TypeVar("A", bound="AdmittedRequest")
-R = TypeVar("R")
-T = TypeVar("T")
 
 
 class _Caller(NamedTuple):
@@ -125,7 +118,7 @@ class EntranceGuard:
         task = self.sockets.loop.create_task(serve(), name="WebSocket of a door")
         self._tasks.add(task)
 
-    async def _serve(
+    async def _serve[A: AdmittedRequest, R](
         self,
         entrance: Entrance,
         head: RequestHead,
@@ -262,7 +255,7 @@ class AdmittedRequest:
         """Let other clients run if the doors have used up their share of this turn. For loops over many items."""
         await self._guard.turns.wait()
 
-    async def in_turns(self, items: Iterable[T]) -> AsyncIterator[T]:
+    async def in_turns[T](self, items: Iterable[T]) -> AsyncIterator[T]:
         """Yield the items of a long reply, and let other clients run whenever replies have used up their share of a turn."""
         for item in items:
             await self._guard.reply_turns.wait()
@@ -301,11 +294,11 @@ class AdmittedHttpRequest(AdmittedRequest):
             raise _too_large(max_bytes)
         seconds = self._guard.gateway.settings.handshake_seconds
         try:
-            async with timeout_after(seconds):
+            async with asyncio.timeout(seconds):
                 body = await self._read_raw_body(max_bytes)
         except TimeoutError:
             raise HttpError(HTTPStatus.REQUEST_TIMEOUT, f"the body did not arrive within {seconds:g} s") from None
-        except (HttpProcessingError, web.RequestPayloadError):
+        except HttpProcessingError, web.RequestPayloadError:
             raise HttpError(HTTPStatus.BAD_REQUEST, "the body is not valid HTTP") from None
         await self.wait_for_turn()
         if encoding != "identity":

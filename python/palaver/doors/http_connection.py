@@ -1,7 +1,5 @@
 """HTTP connection of another protocol (door), whose socket is read only when the guard asks for more data."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Route `GET /ice-servers`, at which programs that join no room, such as those of PeerJS and y-webrtc, get STUN and TURN."""
 
-from __future__ import annotations
-
 import math
 import secrets
 from functools import partial

@@ -1,7 +1,5 @@
 """Session of one WHIP encoder or WHEP player, which acts in its room through an InProcessClient."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import re

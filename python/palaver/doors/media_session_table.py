@@ -1,7 +1,5 @@
 """WHIP and WHEP sessions of a node, and their adoption by a room's owner when the node that had them is gone."""
 
-from __future__ import annotations
-
 import asyncio
 import hmac
 import secrets

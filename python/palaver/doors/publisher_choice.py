@@ -1,7 +1,5 @@
 """Choice of the publisher that a WHEP player shows. All players with the same URL make the same choice."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 
 from palaver.protocol import events

@@ -1,7 +1,5 @@
 """Data that the WHIP and LiveKit adapters read in the same way: a request's head, its token's claims, and admin API errors."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import lru_cache
 from typing import Annotated, Final, NamedTuple
@@ -90,7 +88,7 @@ def claims_of(token: str) -> TokenClaims:
     """Return the claims of a token without verifying it. Return empty claims for an invitation code or an invalid token."""
     try:
         return _read_claims(parts_of(token.encode()).payload)
-    except (jwt.InvalidTokenError, msgspec.DecodeError, UnicodeError, RecursionError):
+    except jwt.InvalidTokenError, msgspec.DecodeError, UnicodeError, RecursionError:
         return TokenClaims()
 
 

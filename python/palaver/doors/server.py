@@ -1,7 +1,5 @@
 """Routing of the requests for the WHIP and LiveKit adapters (doors), which arrive at the gateway's port."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Callable, Sequence

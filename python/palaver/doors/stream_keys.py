@@ -1,7 +1,5 @@
 """Interface through which WHIP accepts the stream keys of another protocol's server API in place of tokens."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import NamedTuple, Protocol
 

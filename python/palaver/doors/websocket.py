@@ -1,7 +1,5 @@
 """WebSockets of other protocols (doors), with the gateway's frame parser, limits and closing handshake."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

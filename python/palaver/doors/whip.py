@@ -3,8 +3,6 @@
 A POST joins the room and exchanges offer and answer, a PATCH restarts ICE, and a DELETE leaves. Any node answers any request.
 """
 
-from __future__ import annotations
-
 import re
 import secrets
 from collections.abc import Callable

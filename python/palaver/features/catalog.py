@@ -1,7 +1,5 @@
 """List of the features that every node has."""
 
-from __future__ import annotations
-
 from palaver.features.agents.feature import Agents
 from palaver.features.app_methods.feature import AppMethods
 from palaver.features.app_methods.methods import AppCallRunner, OnceRunner, run_always, run_without_limits

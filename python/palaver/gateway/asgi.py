@@ -1,7 +1,5 @@
 """The gateway at the port of an ASGI web server, which does the handshake and the framing in its place."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Awaitable, Callable, Mapping, MutableMapping

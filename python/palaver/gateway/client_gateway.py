@@ -1,7 +1,5 @@
 """WebSocket gateway: accepts clients, passes their messages to a handler, and disconnects them gradually when the node drains."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket
@@ -10,7 +8,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, cast
 
 from msgspec.structs import replace
 
@@ -47,8 +45,6 @@ LAST_CLOSE_SECONDS: Final = 1.0
 SHUTDOWN_REASON: Final = "the node shuts down"
 _TRY_AGAIN_LATER: Final = 1013
 
-Item = TypeVar("Item")
-
 
 def redirect_reason(alternatives: Sequence[str], rotation: int) -> str:
     """Return a close reason, "go to URL URL …", with as many URLs as fit. `rotation` rotates the list to distribute the clients.
@@ -65,7 +61,7 @@ def redirect_reason(alternatives: Sequence[str], rotation: int) -> str:
     return reason
 
 
-async def run_staggered(items: Sequence[Item], action: Callable[[Item], None], seconds: float) -> None:
+async def run_staggered[Item](items: Sequence[Item], action: Callable[[Item], None], seconds: float) -> None:
     """Call `action` for each item, evenly spread over `seconds`, starting immediately."""
     steps = max(1, min(len(items), int(seconds / MIN_STEP_SECONDS)))
     for step in range(steps):

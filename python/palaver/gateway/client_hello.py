@@ -1,7 +1,5 @@
 """Recognition of a certificate authority's challenge (TLS-ALPN-01, RFC 8737) in the first bytes of a TLS connection."""
 
-from __future__ import annotations
-
 from typing import Final
 
 ACME_PROTOCOL: Final = b"acme-tls/1"

@@ -1,7 +1,5 @@
 """WebSocket connection of one client: its send queue, closing handshake and timeouts (RFC 6455 § 5–7)."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from enum import Enum, auto

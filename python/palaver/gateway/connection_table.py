@@ -1,7 +1,5 @@
 """Open connections of the gateway and their shared state: settings, counters, handler, timer wheel, and batched writes."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math
@@ -25,7 +23,6 @@ from palaver.settings import GatewaySettings
 from palaver.settings.addresses import limit_key
 from palaver.signaling.message import RateLimiter
 from palaver.signaling.ports import Connection
-from palaver.timeouts import timeout_after
 
 log = logging.getLogger("palaver.gateway")
 
@@ -447,7 +444,7 @@ class ConnectionTable:
     async def wait_until_empty(self, seconds: float) -> bool:
         """Wait at most `seconds` until all sockets are closed, and return whether they are."""
         try:
-            async with timeout_after(seconds):
+            async with asyncio.timeout(seconds):
                 while self.sockets or self.half_open or self.half_open_counts.total:
                     self._empty.clear()
                     await self._empty.wait()

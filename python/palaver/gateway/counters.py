@@ -1,7 +1,5 @@
 """Counters of the gateway, as plain integers for speed. A metrics collector reads them."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Any
 

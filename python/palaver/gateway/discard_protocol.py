@@ -1,7 +1,5 @@
 """Protocol for a closing socket whose incoming data is discarded."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Protocol
 

@@ -1,7 +1,5 @@
 """WebSocket control frames: encoding, and validation of close codes and reasons (RFC 6455 § 5.5, § 7.4)."""
 
-from __future__ import annotations
-
 from functools import lru_cache
 from typing import NamedTuple
 

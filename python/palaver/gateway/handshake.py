@@ -1,7 +1,5 @@
 """Opening handshake: parses an HTTP request of bounded size and returns an upgrade or a refusal (RFC 6455 § 4.2, RFC 9112)."""
 
-from __future__ import annotations
-
 import re
 from binascii import a2b_base64, b2a_base64
 from functools import lru_cache

@@ -1,7 +1,5 @@
 """Advice for operators about failed handshakes: one sentence for the log for each kind of failure."""
 
-from __future__ import annotations
-
 import ssl
 from typing import Final
 

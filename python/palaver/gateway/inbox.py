@@ -1,21 +1,16 @@
 """Queues of a gateway without a handler: messages of each connection, and connections that wait for `accept`."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable
-from typing import Generic, TypeVar
 
 MAX_INBOX_MESSAGES = 64
 """Number of queued messages at which reading from a connection stops. Data that was already read may exceed the limit."""
 MAX_PENDING_CONNECTIONS = 1024
 """Maximum number of connections that wait for `accept`. Further ones are closed with code 1013 (try again later)."""
 
-T = TypeVar("T")
 
-
-class ClosableQueue(Generic[T]):
+class ClosableQueue[T]:
     """Asynchronous queue that can be closed. After `close`, `get` returns the remaining items and then None."""
 
     # Not an asyncio.Queue, which would add 2.5 KiB to each connection that has an inbox.

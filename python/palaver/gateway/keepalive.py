@@ -1,7 +1,5 @@
 """Keepalive rule: when to ping a silent client and when to close its connection. Counts checks instead of reading a clock."""
 
-from __future__ import annotations
-
 from enum import Enum, auto
 
 from palaver.settings.groups import SILENT_PINGS

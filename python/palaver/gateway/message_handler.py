@@ -1,7 +1,5 @@
 """Interface between the gateway and the code that processes messages."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Protocol
 

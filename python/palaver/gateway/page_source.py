@@ -1,7 +1,5 @@
 """Interface between the source of the public web pages and the two ports that serve them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from http import HTTPStatus
 from typing import NamedTuple

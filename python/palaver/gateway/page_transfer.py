@@ -3,8 +3,6 @@
 A connection counts as half-open for as long as it loads files. It never reaches an HTTP server with other routes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 import socket

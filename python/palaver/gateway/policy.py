@@ -1,7 +1,5 @@
 """Rules for handshakes: allowed origins and trusted proxies. Built once from the settings, without I/O."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from functools import lru_cache

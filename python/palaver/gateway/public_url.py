@@ -1,7 +1,5 @@
 """Scheme, host and path prefix under which outsiders reach a node, which may be behind a proxy."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from urllib.parse import urlsplit

@@ -1,7 +1,5 @@
 """Refused handshakes: the HTTP response for the client, and rate-limited warnings for the operator."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 from http import HTTPStatus

@@ -1,7 +1,5 @@
 """New sockets until their request begins. The native core has them, so that a socket that moves needs no Python object."""
 
-from __future__ import annotations
-
 import math
 import socket
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Transport of a client's socket, with rustls or without TLS. The native core reads, writes and closes the socket."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import ssl

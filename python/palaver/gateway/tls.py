@@ -1,7 +1,5 @@
 """TLS of client sockets: rustls in the native core, or Python's `ssl` where rustls cannot be used."""
 
-from __future__ import annotations
-
 import asyncio
 import codecs
 import socket

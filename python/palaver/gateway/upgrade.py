@@ -1,7 +1,5 @@
 """Connections before the WebSocket upgrade: TLS handshake, one HTTP request, and its response, with limits for size and time."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

@@ -1,7 +1,5 @@
 """Connections of the side port (HTTP for health checks, metrics, admin API and pages), with limits for number and idle time."""
 
-from __future__ import annotations
-
 import asyncio
 import resource
 import socket

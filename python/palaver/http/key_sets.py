@@ -1,7 +1,5 @@
 """JSON Web Key Sets of auth.jwks, read repeatedly from files and URLs."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Sequence

@@ -1,7 +1,5 @@
 """Responses for the meeting page, its configuration and the client's scripts, which the gateway and the side port share."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from http import HTTPStatus
 from typing import Any, Final

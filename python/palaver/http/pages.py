@@ -3,8 +3,6 @@
 `make client` writes all files in `static/` from the sources in `clients/`.
 """
 
-from __future__ import annotations
-
 import gzip
 import hashlib
 import re

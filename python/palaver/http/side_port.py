@@ -4,8 +4,6 @@ Call `start` first. After this, `address` and `url` return where the server list
 repeatedly. The server has no state of its own.
 """
 
-from __future__ import annotations
-
 import re
 import secrets
 import socket

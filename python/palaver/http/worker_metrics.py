@@ -1,7 +1,5 @@
 """Metrics of all workers of a machine as one Prometheus page, in which each sample has the label `worker`."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import re

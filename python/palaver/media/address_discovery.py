@@ -4,8 +4,6 @@ Only the address of a STUN response is used. Its port belongs to an outgoing flo
 port, and says nothing about the forwarded port at which clients arrive.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import socket
 import threading

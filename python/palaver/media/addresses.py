@@ -1,7 +1,5 @@
 """IP addresses of this machine at which clients and other nodes can reach the native engine."""
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Iterable, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Common part of the peer connections of all engines: state, negotiation and connection timeout."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from abc import ABC, abstractmethod

@@ -4,8 +4,6 @@ Assigns producers and consumers to the media sections of each transport. Section
 support are rejected one by one.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

@@ -1,7 +1,5 @@
 """Choice of the media engine and its port."""
 
-from __future__ import annotations
-
 import errno
 import logging
 import math

@@ -3,8 +3,6 @@
 The engine sees a rewritten form of each client's SDP; see `translation.py` and `agreement.py` in `protocol/sdp/`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ipaddress
 import logging

@@ -4,8 +4,6 @@ Needs no native code, and is suitable for small rooms and tests. Decodes the med
 each consumer. The load therefore grows with the square of the number of cameras.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator, Sequence
 from typing import cast

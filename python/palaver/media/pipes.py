@@ -4,8 +4,6 @@ The engine has one sender for each producer and other node, and one receiver for
 receiver has several pipes only until the newest is established. `rust/sfu/src/pipe.rs` describes the rest.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container
 
 from msgspec import Struct

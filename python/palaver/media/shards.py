@@ -1,7 +1,5 @@
 """Placement of rooms on the shards of the native engine, each of which runs on its own thread. Does no I/O."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from itertools import count

@@ -1,7 +1,5 @@
 """Assignment of the producers and consumers of a transport to the media sections of its connection, without I/O."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping, Sequence
 from typing import cast

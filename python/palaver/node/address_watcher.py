@@ -1,7 +1,5 @@
 """Updates of the media addresses that a running node announces, after a change of its public address or of media.advertise."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

@@ -1,7 +1,5 @@
 """Admin API of a node, for its own operator and for requests from other nodes about its rooms."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 

@@ -1,7 +1,5 @@
 """Requests from the admin API to other nodes: to the owner of a room, or to all nodes."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable

@@ -12,14 +12,12 @@ participant. A job fails after `agents.max_attempts` failures in a row, and ends
 | countWorkers | find out whether LiveKit's workers without an agent name exist, which get jobs without a request |
 """
 
-from __future__ import annotations
-
 import logging
 import math
 from collections.abc import Callable
 from functools import partial
 from itertools import takewhile
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 from msgspec import Struct, field
@@ -67,7 +65,6 @@ from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings
 
 log = logging.getLogger(__name__)
-R = TypeVar("R", bound=Result)
 
 OFFER_SECONDS: Final = 0.5
 """Time that a worker has to accept a job offer before the next worker also gets one, in seconds. The first agent to
@@ -468,7 +465,7 @@ class AgentDispatcher(Feature):
         admin_request = AdminRequest("offerJob", {"room": registry}, {}, msgspec.json.encode(request))
         self._ask_registry(admin_request, JobOfferResult, lambda: self.offer(registry, request), record)
 
-    def _ask_registry(
+    def _ask_registry[R: Result](
         self, request: AdminRequest, kind: type[R], run_here: Callable[[], R], on_result: Callable[[R | None], None]
     ) -> None:
         """Send a request to the node that owns the workers' registry room, or call `run_here` if this node is the owner.

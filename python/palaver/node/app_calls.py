@@ -1,13 +1,11 @@
 """Execution of an application's handlers, so that none of them can hold up or end the node."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable
 from contextvars import copy_context
 from types import TracebackType
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 
@@ -16,8 +14,6 @@ from palaver.features.app_methods.methods import AppCall, AppCallTimeout, CallKe
 from palaver.observe.logs import current_traceparent, trace_context
 from palaver.protocol.errors import AppMethodError, NodeBusyError, ProtocolError
 from palaver.signaling.media import BUSY_RETRY_MS
-
-T = TypeVar("T")
 
 MAX_RUNNING_CALLS: Final = 1_000
 """Maximum number of handlers that run at once, including those that have been cancelled but have not ended yet."""
@@ -38,7 +34,7 @@ class AppCalls:
         self.context = copy_context()
         """Context of which each handler gets a copy. The caller's context depends on the process that has the client's socket."""
 
-    async def run(self, handler: Callable[[], Awaitable[T]], seconds: float) -> T:
+    async def run[T](self, handler: Callable[[], Awaitable[T]], seconds: float) -> T:
         """Return the result of a handler or raise its exception. Raise AppCallTimeout, or NodeBusyError if too many run."""
         if len(self._running) >= MAX_RUNNING_CALLS:
             raise NodeBusyError(BUSY_RETRY_MS)
@@ -112,7 +108,7 @@ def _traceback_of(coroutine: object) -> TracebackType | None:
     return TracebackType(_traceback_of(getattr(coroutine, "cr_await", None)), frame, frame.f_lasti, frame.f_lineno)
 
 
-async def _run_handler(handler: Callable[[], Awaitable[T]], traceparent: str) -> T:
+async def _run_handler[T](handler: Callable[[], Awaitable[T]], traceparent: str) -> T:
     """Run a handler in its request's trace. SystemExit in a task would stop the event loop, and with it every room."""
     try:
         if not traceparent:

@@ -1,7 +1,5 @@
 """Implementations of `palaver.admin.ClusterAdmin`, for a membership by gossip and for one over NATS."""
 
-from __future__ import annotations
-
 import logging
 import time
 from collections.abc import Callable, Iterable, Mapping

@@ -1,7 +1,5 @@
 """Rooms of a node in a cluster: connection to the other nodes, hand-over in a drain, and the node's URL for clients."""
 
-from __future__ import annotations
-
 import asyncio
 import ipaddress
 import logging
@@ -11,7 +9,7 @@ from collections.abc import Callable
 from functools import partial
 from itertools import count
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 from palaver.base.net.turn_share import TurnShare
 from palaver.base.storage.disk_access import DiskAccess
@@ -39,7 +37,6 @@ from palaver.signaling.plane import SignalingPlane
 from palaver.signaling.ports import MediaNode
 
 log = logging.getLogger(__name__)
-T = TypeVar("T")
 
 APP_FILE: Final = "requires-app"
 """Name of an empty file in the state directory, by which a node remembers that its cluster has an application."""
@@ -352,7 +349,7 @@ async def hand_over_vote(majority: Majority) -> None:
         await asyncio.sleep(POLL_SECONDS)
 
 
-def resolve_future(future: asyncio.Future[T], result: T) -> None:
+def resolve_future[T](future: asyncio.Future[T], result: T) -> None:
     if not future.done():  # the waiting task may have been cancelled
         future.set_result(result)
 

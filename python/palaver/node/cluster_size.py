@@ -1,7 +1,5 @@
 """Warning about a cluster of two machines with `rooms.partition = "refuse"`, which stops serving when its only voter fails."""
 
-from __future__ import annotations
-
 import logging
 import time
 from typing import Final

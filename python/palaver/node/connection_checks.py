@@ -3,8 +3,6 @@
 Summaries are public, so only the advice names addresses.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Final
 

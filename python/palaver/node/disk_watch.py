@@ -1,18 +1,14 @@
 """Detection of a hang of a node's disks, and the limit on how long its start and its stop wait for them."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, asynccontextmanager, contextmanager
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 from palaver.base.storage.disk_access import GIVE_UP_SECONDS, HANG_SECONDS, AnyPath, DiskTimeoutError, running_accesses
 from palaver.base.storage.disk_threads import DiskThreads, on_disk, unfinished_calls
-
-T = TypeVar("T")
 
 CHECK_SECONDS: Final = 0.05
 """Interval of the checks during a start or a stop, in seconds."""
@@ -64,7 +60,7 @@ class DiskWatch:
             timer.cancel()
 
     @asynccontextmanager
-    async def entering(self, path: Path, context: AbstractContextManager[T]) -> AsyncIterator[T]:
+    async def entering[T](self, path: Path, context: AbstractContextManager[T]) -> AsyncIterator[T]:
         """Enter and leave a context that writes a file of the state directory, with the limits of a start and of a stop."""
         stack, thread = ExitStack(), DiskThreads(path)
         state_disk = DiskWatch(self._state_dir, lambda: "")  # recordings still run, and must not fail

@@ -1,7 +1,5 @@
 """Drain of a node: moving its rooms and clients to other nodes, with the option to abort."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

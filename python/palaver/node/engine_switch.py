@@ -1,7 +1,5 @@
 """Switch of a running node from aiortc to the native media engine, and the error for clients that need the native engine."""
 
-from __future__ import annotations
-
 import asyncio
 import importlib
 import logging

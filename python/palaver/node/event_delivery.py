@@ -1,7 +1,5 @@
 """Setup of webhook and NATS event delivery, including unsent events of worker processes that no longer run."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Iterator, Sequence

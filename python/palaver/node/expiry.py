@@ -1,7 +1,5 @@
 """Expiry dates of certificates, cluster admission tickets and NATS credentials."""
 
-from __future__ import annotations
-
 import base64
 import os
 from collections.abc import Callable, Iterator
@@ -95,6 +93,6 @@ def _nats_user_expiry(credentials: str) -> float | None:
     try:
         payload = token.split(".")[1]
         claims = msgspec.json.decode(base64.urlsafe_b64decode(payload + "=" * (-len(payload) % 4)), type=_NatsJwtClaims)
-    except (IndexError, ValueError):  # includes DecodeError
+    except IndexError, ValueError:  # includes DecodeError
         return None
     return claims.exp or None

@@ -4,8 +4,6 @@ The gossip engine calls seeds with a backoff, and prefers the later of two proce
 the core alone. A node also searches for its seeds every second, and asks for a twin before it announces itself.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time
@@ -32,7 +30,6 @@ from palaver.errors import SettingsError
 from palaver.settings import ClusterSettings
 from palaver.settings.cluster_rules import parse_advertised
 from palaver.settings.workers import Worker
-from palaver.timeouts import timeout_after
 
 log = logging.getLogger(__name__)
 
@@ -300,7 +297,7 @@ class GossipMembership(ClusterMember):
             found = await asyncio.gather(*map(self._call_seed, missing))
             self._calls = Counter({process: calls for process, calls in self._calls.items() if process in found})
             with suppress(TimeoutError):
-                async with timeout_after(due - time.monotonic()):
+                async with asyncio.timeout(due - time.monotonic()):
                     await self._looked_up.wait()
 
     async def _call_seed(self, seed: Address) -> NodeIncarnation | None:

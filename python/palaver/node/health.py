@@ -3,8 +3,6 @@
 All reports use this module: `/readyz`, `GET /v1/node`, `palaver doctor`, the console, the metrics, and the log.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

@@ -1,7 +1,5 @@
 """Health checks of a node, with descriptions and advice for its operator."""
 
-from __future__ import annotations
-
 import time
 import zlib
 from collections.abc import Iterable, Iterator

@@ -6,8 +6,6 @@
 | joining | the node has never had the records of its cluster | the node joins or founds a cluster |
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from contextlib import suppress

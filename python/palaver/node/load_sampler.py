@@ -3,8 +3,6 @@
 Adds no work to the handling of a message or a packet.
 """
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple

@@ -4,8 +4,6 @@ Workers share a port, so they must drain together. Each announcement between wor
 knows, and the later order wins. So concurrent orders converge, and a restarted worker learns of a drain from the others.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time
@@ -15,7 +13,6 @@ from typing import Final
 from palaver.node.drain import NodeDrain
 from palaver.node.worker_handoff import DrainOrder, DrainReport, WorkerHandoff
 from palaver.settings import LiveSettings
-from palaver.timeouts import timeout_after
 
 log = logging.getLogger(__name__)
 
@@ -55,7 +52,7 @@ class MachineDrain:
     async def wait_for_workers(self) -> int:
         """Wait until the other workers have applied the latest order, and return the number of their sessions."""
         try:
-            async with timeout_after(CONFIRM_SECONDS):
+            async with asyncio.timeout(CONFIRM_SECONDS):
                 await self._all_confirmed.wait()
         except TimeoutError:
             missing = sorted(self._handoff.other_workers - self._confirmed.keys())

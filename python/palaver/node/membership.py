@@ -1,7 +1,5 @@
 """Membership of a node in a cluster, by gossip or over NATS (cluster.nats)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol

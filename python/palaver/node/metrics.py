@@ -1,7 +1,5 @@
 """Metrics of a node, from the counters of its parts."""
 
-from __future__ import annotations
-
 import platform
 from collections import Counter
 from collections.abc import Iterable, Mapping

@@ -1,7 +1,5 @@
 """Life cycle of a node, from start to shutdown. The module `wiring` creates its parts."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

@@ -1,7 +1,5 @@
 """Report of a node's overload for its operator: one episode in the log, the health issues and the metrics."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field

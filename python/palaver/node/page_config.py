@@ -1,7 +1,5 @@
 """Configuration of the meeting page: the gateway's URL, ICE servers, and alternative nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Interface through which the admin API, reports, health checks and metrics read the parts of a node."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Protocol
 
 from palaver.admin import AdminApi

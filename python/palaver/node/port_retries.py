@@ -1,7 +1,5 @@
 """Retries of taken ports, for a node inside a web server, where a failed start would end the whole site."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import logging

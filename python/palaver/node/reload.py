@@ -3,8 +3,6 @@
 The second case is for containers, where nobody sends SIGHUP and Kubernetes replaces the files of secrets.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os
@@ -23,7 +21,6 @@ from palaver.observe.logs import configure as configure_logs
 from palaver.settings import Settings, Source, reloaded, remarks
 from palaver.settings.load import CREDENTIALS_VARIABLE, credentials
 from palaver.settings.workers import Worker, machine_directory
-from palaver.timeouts import timeout_after
 
 if TYPE_CHECKING:
     from palaver.gateway import ClientGateway
@@ -93,7 +90,7 @@ class SettingsReloader:
         """Reload inside `reload_in()` whenever `requested` is set or `needs_reload` returns True."""
         while True:
             try:
-                async with timeout_after(None if self._source is None else CHECK_SECONDS):
+                async with asyncio.timeout(None if self._source is None else CHECK_SECONDS):
                     await requested.wait()
             except TimeoutError:
                 if not await self.needs_reload():

@@ -1,7 +1,5 @@
 """Reports of a node for its operator, without secrets, and its load for the other nodes."""
 
-from __future__ import annotations
-
 import os
 import resource
 import time

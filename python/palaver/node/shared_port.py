@@ -5,8 +5,6 @@ frozen worker, whose clients would then reconnect to it until they lose their se
 workers, and each worker also accepts the connections of those with which it has no link.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Set
 

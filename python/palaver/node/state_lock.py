@@ -3,8 +3,6 @@
 The kernel releases the lock when the process ends for any reason.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import fcntl
@@ -101,7 +99,7 @@ class StateLock:
             raise StartError(explain_unusable(directory, error)) from error
         try:
             fcntl.flock(parent_only(file), (fcntl.LOCK_SH if shared else fcntl.LOCK_EX) | fcntl.LOCK_NB)
-        except (BlockingIOError, PermissionError):  # PermissionError: locked on an SMB share
+        except BlockingIOError, PermissionError:  # PermissionError: locked on an SMB share
             holder = _read(file)
             os.close(file)
             raise StateDirectoryInUse(directory, holder) from None

@@ -3,8 +3,6 @@
 Each reader checks the version of its own file, but some readers run only after the node has bound its ports or joined.
 """
 
-from __future__ import annotations
-
 import shutil
 import sqlite3
 import tempfile

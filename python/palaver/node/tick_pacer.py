@@ -1,7 +1,5 @@
 """Pace of a node's timers, which is slower the less the node has to do."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import time

@@ -1,7 +1,5 @@
 """Health issues about running nodes that refuse each other, because of a ticket or a clock."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator
 from typing import TYPE_CHECKING, Final
 

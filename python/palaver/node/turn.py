@@ -1,7 +1,5 @@
 """Connection between a node's parts and the package `palaver.media.turn`, which is imported once some node has a TURN server."""
 
-from __future__ import annotations
-
 import ipaddress
 import operator
 import time
@@ -106,7 +104,7 @@ class TurnDriver:
             self._ticked_at = now
             self._service.tick()
             self._update()
-        elif not all(map(operator.is_, self._read_inputs(), self._inputs)):
+        elif not all(map(operator.is_, self._read_inputs(), self._inputs, strict=False)):
             self._update()
 
     def _read_inputs(self) -> tuple[object, ...]:

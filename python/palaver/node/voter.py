@@ -1,7 +1,5 @@
 """Identity with which a node's machine votes, and the choice of the stored votes with which the node starts."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import secrets

@@ -5,8 +5,6 @@ would mix the pages of both. So each transaction sets a stamp (PRAGMA applicatio
 database file. The lower half of a stamp is random, and the upper half repeats the lower half of the stamp in that file.
 """
 
-from __future__ import annotations
-
 import errno
 import logging
 import os

@@ -1,7 +1,5 @@
 """Health issues about votes: which machines do not vote, why, and what their operator can do."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Final, Literal

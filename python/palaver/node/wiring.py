@@ -1,7 +1,5 @@
 """Creation of all parts of a node, each after the parts that it uses."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math
@@ -73,10 +71,8 @@ from palaver.rooms.session_manager import RandomBytePool
 from palaver.rooms.turns import TurnScheduler
 from palaver.settings import LiveSettings, Settings, Worker, rulings_file
 from palaver.settings.workers import machine_directory
-from palaver.signaling.media import T
 from palaver.signaling.plane import SignalingPlane
 from palaver.signaling.ports import MediaEventListener, MediaNode
-from palaver.timeouts import timeout_after
 from palaver.webhooks.callbacks import ApplicationCallbacks
 from palaver.webhooks.join_authorizer import JoinAuthorizer
 
@@ -246,8 +242,8 @@ class NodeComponents(NodeParts):
             engine = settings.media.engine if engine_build is None else "aiortc"
             return self._create_first_engine(engine, events) if hosts_media else None
 
-        async def wait_for_media_node(answer: Awaitable[T]) -> T:
-            async with timeout_after(live.media.answer_seconds):
+        async def wait_for_media_node[T](answer: Awaitable[T]) -> T:
+            async with asyncio.timeout(live.media.answer_seconds):
                 return await answer
 
         rooms: RoomRouterDriver | None = None

@@ -15,8 +15,6 @@ The kernel gives each message to one reader, so no socket is served twice. Only 
 announcements and the shared memory in which the links between workers continue (`cluster/links/link.py`).
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os
@@ -368,7 +366,7 @@ class WorkerHandoff:
         while received < MAX_CLIENTS_PER_TURN:
             try:
                 size, ancillary, _, _ = source.recvmsg_into([self._buffer], _ANCILLARY_BYTES, RECEIVE_CLOSE_ON_EXEC)
-            except (BlockingIOError, InterruptedError):
+            except BlockingIOError, InterruptedError:
                 return False
             if not size:  # all other processes have closed their end
                 self.stop()

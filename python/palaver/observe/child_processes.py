@@ -3,8 +3,6 @@
 Without Linux's /proc, such processes only get their nice value, and their usage is 0.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from contextlib import suppress

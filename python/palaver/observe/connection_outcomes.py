@@ -3,8 +3,6 @@
 Nothing here reads a clock. Times are monotonic, in seconds. `node/connection_checks.py` derives the health issues.
 """
 
-from __future__ import annotations
-
 import logging
 import math
 from collections import Counter

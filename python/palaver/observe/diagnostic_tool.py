@@ -1,7 +1,5 @@
 """Diagnosis of the gossip with other members: late heartbeats, suspicions, and members with little communication."""
 
-from __future__ import annotations
-
 import time
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final

@@ -1,7 +1,5 @@
 """Histogram of durations, fast enough for the processing of messages."""
 
-from __future__ import annotations
-
 from itertools import accumulate
 from typing import Final
 

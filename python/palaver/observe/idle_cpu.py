@@ -3,8 +3,6 @@
 Nodes use `LoadMeter` instead, because a process that is starved or throttled also uses little CPU time.
 """
 
-from __future__ import annotations
-
 import time
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Load of a node: the use of its scarcest resource. Reads no clock and no counter: the caller reports measurements."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from typing import Final, Literal, NamedTuple, get_args

@@ -5,8 +5,6 @@ record passes three stages: RepeatFilter drops frequent repetitions, `redact` re
 renderer writes text for people or JSON.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import re
@@ -84,7 +82,7 @@ def _descriptor_of(stream: TextIO) -> int | None:
     """Return the file descriptor, or None for an in-memory stream, which never blocks."""
     try:
         return stream.fileno()
-    except (OSError, ValueError, AttributeError):
+    except OSError, ValueError, AttributeError:
         return None
 
 

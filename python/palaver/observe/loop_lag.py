@@ -1,7 +1,5 @@
 """Moving average of the event loop's lag. Reads no clock: a periodic timer reports its intervals."""
 
-from __future__ import annotations
-
 import math
 from typing import Final
 

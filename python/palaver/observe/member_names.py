@@ -1,7 +1,5 @@
 """Names of cluster members for log records, which otherwise only contain node ids of 32 digits."""
 
-from __future__ import annotations
-
 from collections.abc import MutableMapping
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Memory that a node's workers and their children use, as a fraction of the machine's memory or of the limits of its cgroups."""
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from itertools import starmap
@@ -81,7 +79,7 @@ def private_bytes(process: Path) -> int:
     """Return the resident memory that no file backs, of the process with this folder in /proc. Return 0 without the folder."""
     try:
         _, resident, shared, *_ = map(int, (process / "statm").read_text().split())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return 0
     return (resident - shared) * _PAGE_BYTES
 
@@ -90,7 +88,7 @@ def available_bytes(proc: Path = PROC) -> float:
     """Return the memory that the machine has for new processes, or infinity if that is unknown."""
     try:
         return 1024 * int((proc / "meminfo").read_text().partition("MemAvailable:")[2].split()[0])
-    except (OSError, ValueError, IndexError):
+    except OSError, ValueError, IndexError:
         return float("inf")
 
 
@@ -106,5 +104,5 @@ def _cgroup_usage(directory: Path, is_v2: bool) -> tuple[int, int] | None:
         stat = read_stat(directory / "memory.stat")
         cached = stat[f"{prefix}active_file"] + stat[f"{prefix}inactive_file"] + stat.get("slab_reclaimable", 0)
         return int((directory / usage_file).read_text()) - cached, limit
-    except (OSError, ValueError, KeyError):
+    except OSError, ValueError, KeyError:
         return None

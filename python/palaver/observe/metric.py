@@ -4,8 +4,6 @@ Frequently executed code only increments plain integers. Sources convert them to
 in prometheus_client takes 1.4 µs, too much for each frame.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Mapping
 from typing import Literal

@@ -1,7 +1,5 @@
 """Export of all metrics as Prometheus text or JSON."""
 
-from __future__ import annotations
-
 import json
 import logging
 import math

@@ -3,8 +3,6 @@
 OpenTelemetry is only imported when a BackgroundSpanExporter is created.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging
@@ -16,7 +14,6 @@ from palaver.base.version import VERSION
 from palaver.errors import StartError
 from palaver.observe.metric import Metric, counters
 from palaver.settings import TracingSettings
-from palaver.timeouts import timeout_after
 
 if TYPE_CHECKING:
     from opentelemetry.sdk.trace import ReadableSpan
@@ -124,7 +121,7 @@ class BackgroundSpanExporter:
         # A separate daemon thread, because the process waits for the threads of asyncio's pool before it exits.
         threading.Thread(target=shut_down, name=SHUTDOWN_THREAD, daemon=True).start()
         try:
-            async with timeout_after(CLOSE_SECONDS):
+            async with asyncio.timeout(CLOSE_SECONDS):
                 await done.wait()
         except TimeoutError:
             self._exporter.shutdown()  # otherwise, the library would retry until EXPORT_SECONDS have passed

@@ -1,7 +1,5 @@
 """Transport of the OTLP exporter. Requires the extra `palaver-rtc[otel]`, which brings the library `requests`."""
 
-from __future__ import annotations
-
 import ssl
 from typing import Any
 

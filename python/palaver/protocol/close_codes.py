@@ -1,7 +1,5 @@
 """WebSocket close codes (RFC 6455 § 7.4 and our own). Clients reconnect after 4000–4499, but not after 4500–4999."""
 
-from __future__ import annotations
-
 from enum import IntEnum
 from typing import Final
 

@@ -7,15 +7,13 @@ names the violated rule.
 `reply`, `failure` and `event` encode messages. `event` inserts `epoch, seq, prev` before a body that was encoded only once.
 """
 
-from __future__ import annotations
-
 import re
 import struct
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Sequence
 from itertools import chain
 from types import ModuleType
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 from msgspec import Raw, Struct
@@ -159,9 +157,6 @@ _UNUSUAL_TEXT, _MAYBE_TOO_DEEP = 1, 2
 """Bit flags in the result of `json_shape`: some strings need a character check, and the nesting may exceed the limit."""
 _ONE_BYTE: Final = tuple(bytes((byte,)) for byte in range(256))
 
-P = TypeVar("P", bound=Params)
-E = TypeVar("E", bound=Event)
-
 
 class _Reply(Struct):
     jsonrpc: str
@@ -226,7 +221,7 @@ class Codec(ABC):
             return [self._envelope_within_depth(bytes(part), MAX_NESTING - 1) for part in parts], True
         return [self._envelope(bytes(part)) for part in parts], True
 
-    def decode_params(self, raw: Raw, kind: type[P], any_form: re.Pattern[str] | None = None) -> P:
+    def decode_params[P: Params](self, raw: Raw, kind: type[P], any_form: re.Pattern[str] | None = None) -> P:
         """Decode params into the method's Struct. Raises ProtocolError invalid_params with the path of the invalid field.
 
         Names whose JSON path matches `any_form` need not be in NFC.
@@ -243,7 +238,7 @@ class Codec(ABC):
             normalize_text(params, any_form)
         return params
 
-    def decode_object(self, data: bytes, kind: type[P], any_form: re.Pattern[str] | None = None) -> P:
+    def decode_object[P: Params](self, data: bytes, kind: type[P], any_form: re.Pattern[str] | None = None) -> P:
         """Decode and validate data from another source than a client request, with the rules and errors of `decode_params`."""
         return self.decode_params(Raw(replace_lone_surrogates(data, self._is_msgpack)), kind, any_form)
 
@@ -293,7 +288,7 @@ class Codec(ABC):
         """Re-encode the body of an event from the codec `other` in this codec."""
         return self._encode(other._decode(body, Any))
 
-    def decode_event(self, kind: type[E], body: bytes) -> E:
+    def decode_event[E: Event](self, kind: type[E], body: bytes) -> E:
         event: E = self._decode(body, kind)
         return event
 
@@ -337,7 +332,7 @@ class Codec(ABC):
         try:
             envelope: Envelope = self._decode(message, BigIntIdEnvelope)
         # ValueError: an integer with more digits than Python converts.
-        except (msgspec.DecodeError, RecursionError, ValueError):
+        except msgspec.DecodeError, RecursionError, ValueError:
             return None
         return envelope if is_id(envelope.id) else None
 
@@ -348,7 +343,7 @@ class Codec(ABC):
             return None
         return id if is_id(id) else None
 
-    def _decode_params(self, data: bytes, kind: type[P]) -> P:
+    def _decode_params[P: Params](self, data: bytes, kind: type[P]) -> P:
         decode = self._decoders.get(kind)
         if decode is None:
             decode = self._decoders[kind] = self._format.Decoder(kind).decode
@@ -360,11 +355,13 @@ class Codec(ABC):
             params = self._decode_with_floats(data, kind, error)
         return params
 
-    def _decode_with_floats(self, data: bytes, kind: type[P], validation_error: msgspec.ValidationError) -> P:
+    def _decode_with_floats[P: Params](
+        self, data: bytes, kind: type[P], validation_error: msgspec.ValidationError
+    ) -> P:
         """Decode params in which integers are written as floats. Raise `validation_error` if decoding still fails."""
         try:
             params = self._decode(data, Any)
-        except (msgspec.DecodeError, RecursionError, TypeError, ValueError):
+        except msgspec.DecodeError, RecursionError, TypeError, ValueError:
             raise validation_error from None
         floats_to_integers(params)
         return msgspec.convert(params, kind)

@@ -1,7 +1,5 @@
 """Decompression of data from clients, with a limit on the size of the result."""
 
-from __future__ import annotations
-
 import zlib
 from typing import Final
 

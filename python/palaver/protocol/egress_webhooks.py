@@ -1,7 +1,5 @@
 """Rules for the webhooks that the request of an egress names: their number, their URLs and their keys."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import Final

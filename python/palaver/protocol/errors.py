@@ -1,7 +1,5 @@
 """Protocol errors: code, stable reason, message, and advice whether to retry (protocol.md § 3)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, Final, Literal

@@ -4,8 +4,6 @@ The protocol uses the class name with a lower-case first letter. `epoch`, `seq` 
 for each receiver (docs/protocol.md § 1).
 """
 
-from __future__ import annotations
-
 from typing import Any, ClassVar, Literal
 
 from msgspec import Struct

@@ -1,7 +1,5 @@
 """Request and response of the application's join webhook (`auth.ask`)."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any
 
 from msgspec import Meta

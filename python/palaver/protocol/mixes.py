@@ -1,7 +1,5 @@
 """Options and status of a mix: the one file that is made from the files of a recording after the recording has ended."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Annotated, Any, Final, Literal, get_args
 

@@ -1,7 +1,5 @@
 """Description of a bucket in S3 or a compatible store, to which a recording is uploaded."""
 
-from __future__ import annotations
-
 from typing import Annotated, Final
 
 from msgspec import Meta

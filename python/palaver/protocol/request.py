@@ -1,7 +1,5 @@
 """Structs for JSON-RPC requests: `Request` with decoded params, and `Envelope` with raw params that still need validation."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any, ClassVar, Final, Literal, Union
 
 import msgspec

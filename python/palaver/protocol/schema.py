@@ -1,7 +1,5 @@
 """Descriptions of the protocol, generated from the Structs that the node decodes with: OpenRPC, and the tables of the manual."""
 
-from __future__ import annotations
-
 from typing import Any, Final, get_args
 
 import msgspec

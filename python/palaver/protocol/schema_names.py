@@ -3,8 +3,6 @@
 Programs generate code from these documents, so a published name stays when its class is renamed.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 REFERENCE: Final = "#/components/schemas/{name}"

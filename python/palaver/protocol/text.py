@@ -7,8 +7,6 @@ With `doors.livekit`, room names and identities may be *wide*: up to 256 bytes, 
 the server APIs can introduce a wide name, but every client can refer to one. A wide name is never normalized.
 """
 
-from __future__ import annotations
-
 import math
 import re
 import unicodedata

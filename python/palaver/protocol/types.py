@@ -1,7 +1,5 @@
 """Field types of messages, with a limit for every string and number that a client can send."""
 
-from __future__ import annotations
-
 import math
 import re
 from typing import Annotated, Any, Final, Literal

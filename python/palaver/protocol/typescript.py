@@ -1,7 +1,5 @@
 """Generator of clients/js/src/protocol.ts, the protocol as TypeScript types, from the OpenRPC document."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator
 from typing import Any

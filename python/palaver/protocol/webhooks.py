@@ -1,7 +1,5 @@
 """Events in webhooks and in GET /v1/events, with the names of LiveKit's webhooks."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any, Final, Literal
 
 from msgspec import UNSET, Meta, UnsetType

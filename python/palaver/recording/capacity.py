@@ -3,8 +3,6 @@
 All limits lie below the load at which a node makes callers wait.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 

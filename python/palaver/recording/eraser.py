@@ -10,8 +10,6 @@ A deletion is a replicated record that never expires. A node that has the record
 The folder names the objects, so a node that stops before step 4 begins again after its restart.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os
@@ -37,7 +35,6 @@ from palaver.recording.upload_scheduler import why_no_upload
 from palaver.records.record_kinds import DELETED_RECORDING_KIND
 from palaver.records.replicated_store import ReplicatedEntryStore, VersionedEntry
 from palaver.settings import LiveSettings
-from palaver.timeouts import timeout_after
 
 log = logging.getLogger(__name__)
 
@@ -96,7 +93,7 @@ class Erasure:
     async def wait(self, seconds: float) -> bool:
         """Wait for the end of the first attempt. Return False after `seconds`."""
         with suppress(TimeoutError):
-            async with timeout_after(seconds):
+            async with asyncio.timeout(seconds):
                 await self.has_tried.wait()
         return self.has_tried.is_set()
 
@@ -134,7 +131,7 @@ class RecordingEraser:
         if self._records is not None and not self._is_deleted(id):
             self._records.write_behind([VersionedEntry(DELETED_RECORDING_KIND, id, 0, gone=True)])
             with suppress(TimeoutError):
-                async with timeout_after(FLUSH_SECONDS):
+                async with asyncio.timeout(FLUSH_SECONDS):
                     await self._records.writes.flush()
 
     def _is_deleted(self, id: str) -> bool:
@@ -149,7 +146,7 @@ class RecordingEraser:
                 for id in filter(self._is_deleted, {*folders, *self._listed}):
                     self.erase(id)
             with suppress(TimeoutError):
-                async with timeout_after(SCAN_SECONDS):
+                async with asyncio.timeout(SCAN_SECONDS):
                     await self._has_news.wait()
             news, self._news = self._news or None, set()
             self._has_news.clear()

@@ -6,8 +6,6 @@ A node runs this module as a process for the recordings that it finds at startup
 continues a recording.
 """
 
-from __future__ import annotations
-
 import asyncio
 import fcntl
 import shutil

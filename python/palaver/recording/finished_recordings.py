@@ -7,13 +7,11 @@
 | `eraseRecording` | all nodes | begin to delete the files, the objects and the status, or report the progress |
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable
 from io import BufferedReader
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 
@@ -37,8 +35,6 @@ DELETE_SECONDS: Final = 6.0
 ERASE_SECONDS: Final = 0.5
 """Time for which one `eraseRecording` waits for its result, in seconds. Requests between nodes time out after 2 s."""
 UNKNOWN: Final = "no node that answers has this recording"
-
-T = TypeVar("T")
 
 
 class ReopenBody(Params):
@@ -209,7 +205,7 @@ class FinishedRecordings:
             report.obstacle = "" if store is not None and report.lacks_store else report.obstacle
         return mix, reports
 
-    async def _ask_all(self, operation: Operation, id: str, kind: type[T], body: Params | None = None) -> list[T]:
+    async def _ask_all[T](self, operation: Operation, id: str, kind: type[T], body: Params | None = None) -> list[T]:
         """Execute an operation at this node and at all others. Return the results that are not None."""
         results = [await operation.execute(OperationCall({"id": id}, None, body))]
         if (ask_others := self._mixes.cluster.ask_others) is not None:

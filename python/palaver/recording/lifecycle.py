@@ -16,8 +16,6 @@ The stored status is the only lasting state, so a restarted node creates a new `
 files of earlier releases.
 """
 
-from __future__ import annotations
-
 import math
 from enum import Enum, auto
 from pathlib import PurePosixPath

@@ -6,8 +6,6 @@ seconds, and `file_repair` adds the duration.
 Missing audio is replaced by silence, so that players and editors keep audio and video in sync.
 """
 
-from __future__ import annotations
-
 import fcntl
 from contextlib import suppress
 from fractions import Fraction

@@ -1,7 +1,5 @@
 """Detection of published media that do not reach a recorder, and of the periods that a recording covers. Reads no clock."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from typing import Final, NamedTuple

@@ -16,8 +16,6 @@ recorder ever runs on that disk, the folder becomes an empty part. After the end
 A retry by the operator begins these steps again, with a greater `Mix.retries`. A final status with a smaller one is outdated.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """Files with which a node keeps track of one part of a recording, in the recording's folder. All functions block on the disk."""
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import json

@@ -3,8 +3,6 @@
 The mixer writes the images to a hidden folder of the recording. They get their requested names in a store, or else as copies.
 """
 
-from __future__ import annotations
-
 import hashlib
 import shutil
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Steps of a part of a recording after its end: the repair, the mix and the upload, each in a separate process."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import json

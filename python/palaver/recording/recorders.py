@@ -15,8 +15,6 @@ node that started the recorder ends the process.
 | SIGUSR1 | ends the process now, and leaves the recording open for another recorder |
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging
@@ -54,7 +52,6 @@ from palaver.rooms.participant import Participant
 from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings, RecordingSettings
-from palaver.timeouts import timeout_after
 
 log = logging.getLogger(__name__)
 
@@ -420,7 +417,7 @@ class RecorderManager:
         if processes:
             exits = asyncio.gather(*(process.wait() for process in processes))
             with contextlib.suppress(TimeoutError):
-                async with timeout_after(CLOSE_SECONDS):
+                async with asyncio.timeout(CLOSE_SECONDS):
                     await exits
 
 

@@ -4,8 +4,6 @@ A folder with a recording of the same room is continued: new files are added, wi
 can use a folder at once, during a replacement or a network partition; the index then lists the files of both.
 """
 
-from __future__ import annotations
-
 import fcntl
 import heapq
 import os

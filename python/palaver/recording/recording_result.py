@@ -1,7 +1,5 @@
 """Combination of the parts of a recording into its final status. Does no I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from typing import Final
 

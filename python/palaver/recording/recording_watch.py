@@ -1,7 +1,5 @@
 """Announcement of media that do not reach a recording, and of a failing store, to moderators, the admin API and webhooks."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

@@ -1,7 +1,5 @@
 """End of the files of finished recordings: the steps that follow the final event. All functions block on the disk."""
 
-from __future__ import annotations
-
 import logging
 import shutil
 from collections.abc import Collection

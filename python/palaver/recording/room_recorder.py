@@ -4,8 +4,6 @@ async with connect(url, token, decode=False) as client:
     await RoomRecorder(client, Path("monday")).run("garden")
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Iterable, Mapping
@@ -35,7 +33,6 @@ from palaver.recording.part_folder import FOLDER_GONE
 from palaver.recording.recording_folder import LiveStream, RecordingFolder
 from palaver.recording.stream_recorder import StreamRecorder, packet_seconds
 from palaver.rtc.audio_reorder_buffer import AudioReorderBuffer, reorder_buffer_of
-from palaver.timeouts import timeout_after
 
 Report = Callable[[str, Mapping[str, Any]], None]
 """Function called with the name and details of each reported event; see `RoomRecorder`."""
@@ -192,7 +189,7 @@ class RoomRecorder:
             self._update_scene()
             self._update_empty_timer()
             with contextlib.suppress(TimeoutError):
-                async with timeout_after(seconds):
+                async with asyncio.timeout(seconds):
                     await asyncio.shield(self._end_reason)
             reason = self._end_reason.result() if self._end_reason.done() else "stopped"
         except RecordingError as error:

@@ -1,7 +1,5 @@
 """Client of botocore that follows the rules of `palaver.base.net.outgoing`. Requires the extra `palaver-rtc[s3]`."""
 
-from __future__ import annotations
-
 import ssl
 from typing import Any, Final
 from urllib.parse import urlsplit

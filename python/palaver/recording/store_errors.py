@@ -1,7 +1,5 @@
 """Meaning of the errors of S3 and compatible stores: whether a repetition can help, and what to correct."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from palaver.protocol.object_store import S3Store

@@ -5,8 +5,6 @@ gets larger. Players and FFmpeg take the size of the whole file from its first f
 smallest layer.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from fractions import Fraction

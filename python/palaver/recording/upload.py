@@ -6,8 +6,6 @@ A node runs this module as a process, and repeats the run after a failure. The `
 users can read a command line. The `UploadResult` goes to standard output. A job can also probe a store, or delete objects.
 """
 
-from __future__ import annotations
-
 import base64
 import fcntl
 import hashlib

@@ -4,15 +4,13 @@ Each attempt is a process, which costs about a second of CPU time. So while a st
 after each pause, and the other jobs report the error of that attempt.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections.abc import Awaitable, Callable, Hashable
 from contextlib import suppress
 from importlib.util import find_spec
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 from msgspec import Struct, field
 
@@ -20,7 +18,6 @@ from palaver.base.storage.disk_threads import on_disk
 from palaver.protocol.object_store import S3Store, configured_store, store_problem
 from palaver.recording.upload import UploadJob, UploadResult
 from palaver.settings import LiveSettings
-from palaver.timeouts import timeout_after
 
 MAX_UPLOADERS: Final = 4
 MAX_PROBES: Final = 2
@@ -38,8 +35,6 @@ STORE_FAILS: Final = "the recording continues, but cannot be uploaded now: "
 """Start of the problem of a running recording whose store fails."""
 UPLOAD_WAITS: Final = "the upload has failed and will be repeated: "
 """Start of the problem of a stopped recording whose upload waits."""
-
-T = TypeVar("T")
 
 
 def why_no_upload() -> str:
@@ -200,7 +195,7 @@ class UploadScheduler:
         backoff.waiters[waiter] = None
         try:
             with suppress(TimeoutError):
-                async with timeout_after(remaining + 0.01 if 0 < remaining < SETTINGS_SECONDS else SETTINGS_SECONDS):
+                async with asyncio.timeout(remaining + 0.01 if 0 < remaining < SETTINGS_SECONDS else SETTINGS_SECONDS):
                     await backoff.changed.wait()
         finally:
             del backoff.waiters[waiter]
@@ -265,7 +260,7 @@ def _access_id(store: S3Store) -> bytes:
     return hashlib.sha256(repr((fields, bool(store.tagging))).encode()).digest()
 
 
-def _store_entry(table: dict[Hashable, T], key: Hashable, value: T) -> T:
+def _store_entry[T](table: dict[Hashable, T], key: Hashable, value: T) -> T:
     """Make an entry the newest of a table, drop the oldest beyond MAX_STORES, and return the value."""
     table.pop(key, None)
     table[key] = value

@@ -1,7 +1,5 @@
 """Bans and token revocations, which settings and webhooks call "rulings". They are stored on disk and replicated to all nodes."""
 
-from __future__ import annotations
-
 import heapq
 import math
 from collections import Counter

@@ -1,7 +1,5 @@
 """The time by which a node of a cluster dates and expires records, rules and messages, also while its system clock is wrong."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Collection
 from typing import Final, NamedTuple

@@ -4,8 +4,6 @@ Content changes too often to be recorded like rules, so it is only saved when it
 private than rules: it waits for some minutes at most, and the room that takes it deletes the record.
 """
 
-from __future__ import annotations
-
 import logging
 from dataclasses import dataclass
 from typing import Final

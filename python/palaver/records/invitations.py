@@ -1,7 +1,5 @@
 """Invitations for guests without a token."""
 
-from __future__ import annotations
-
 import hmac
 import math
 import re

@@ -4,8 +4,6 @@ A room's owner writes the record, renews it, and deletes it when the room ends. 
 a failure has interrupted the room, and that a join may open it again.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from functools import partial
 from typing import Final

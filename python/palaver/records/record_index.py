@@ -3,8 +3,6 @@
 Rows are packed into byte arrays, because Python's objects and dictionaries would take ten times the memory.
 """
 
-from __future__ import annotations
-
 import heapq
 import math
 import struct

@@ -4,8 +4,6 @@ A record *ends* when it expires or is deleted. Ends of sessions and revocations 
 earlier releases store and pass on without counting them. No kind displaces another one, and no limit evicts an active record.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, NamedTuple
 

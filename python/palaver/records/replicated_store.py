@@ -1,7 +1,5 @@
 """The replicated store of a cluster's durable records, and its versioned entries for prepared rooms and invitations."""
 
-from __future__ import annotations
-
 import logging
 import math
 from abc import ABC, abstractmethod
@@ -10,7 +8,7 @@ from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial
 from itertools import islice, takewhile
-from typing import Any, Final, Generic, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -50,10 +48,7 @@ class ReplicatedRecord(Protocol):
         """Version and merge rule, equal on all nodes: of two records with the same key, the greater stamp wins."""
 
 
-R = TypeVar("R", bound=ReplicatedRecord)
-
-
-class ReplicatedStore(ABC, Generic[R]):
+class ReplicatedStore[R: ReplicatedRecord](ABC):
     """Records that every node knows and has on disk. A subclass adds the storage, indexes and retention of its kind.
 
     A subclass must keep `digests` equal to its records. Methods that return a `Change` must run in the queue `writes`.
@@ -107,7 +102,7 @@ class ReplicatedStore(ABC, Generic[R]):
     def _replace(self, record: R) -> None:
         """Put a record in force, in place of its known version."""
 
-    def _on_written(self) -> None:
+    def _on_written(self) -> None:  # noqa: B027 - an optional hook
         """Do whatever must follow a successful write."""
 
     def find_by_hash(self, key_hash: int) -> R | None:

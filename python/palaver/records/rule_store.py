@@ -6,8 +6,6 @@ are reloading, and deletes the record if its meeting has ended on purpose. Joins
 pass its lock again. A record that arrives late merges into the open room, like the decisions of another copy.
 """
 
-from __future__ import annotations
-
 import logging
 import math
 from collections.abc import Callable, Iterable

@@ -4,8 +4,6 @@ Only decisions are recorded: joins, leaves and timeouts write nothing. A closed 
 for those that had expired before. The records are tombstones of the entry store.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial

@@ -1,31 +1,26 @@
 """Queue of the changes that must be on disk before they take effect, such as bans. The event loop never waits for the disk."""
 
-from __future__ import annotations
-
 import logging
 from collections import deque
 from collections.abc import Callable, Coroutine, Generator
 from functools import partial, wraps
-from typing import Any, Concatenate, Final, ParamSpec, Protocol, TypeAlias, TypeVar, cast
+from typing import Any, Concatenate, Final, Protocol, cast
 
 from palaver.protocol.errors import ProtocolError
 
 log = logging.getLogger(__name__)
 
-T = TypeVar("T")
-U = TypeVar("U")
-P = ParamSpec("P")
 
 MAX_WAITING: Final = 1000
 """Maximum number of requests that wait for the disk. An ordinary disk stores as many changes in a few seconds."""
 RETRY_MS: Final = 1000
 """Retry delay for a request that finds the queue full, in ms."""
 
-Write: TypeAlias = Callable[[], object]
+type Write = Callable[[], object]
 """Function that blocks until data is on disk. It runs on another thread, so it must not touch the state of signaling."""
-Change: TypeAlias = Generator[Write, None, T]
+type Change[T] = Generator[Write, None, T]
 """Generator that checks a request, yields its writes, and applies it. A `yield` raises the exception of a failed write."""
-Deferred: TypeAlias = T | Coroutine[Any, Any, T]
+type Deferred[T] = T | Coroutine[Any, Any, T]
 """Result, or a coroutine that returns the result after waiting for the disk."""
 
 
@@ -61,7 +56,7 @@ class WriteQueue:
         self._writing: ResultFuture | None = None
         """Future of the request whose write has begun last."""
 
-    def run(self, begin: Callable[[], Change[T]]) -> Deferred[T]:
+    def run[T](self, begin: Callable[[], Change[T]]) -> Deferred[T]:
         """Run the change that `begin` returns. Raise what the change raises, or ProtocolError unavailable if the queue is full.
 
         If the caller is cancelled, a change that has begun to write still takes effect, and a waiting change is dropped.
@@ -179,10 +174,9 @@ class HasWriteQueue(Protocol):
     def writes(self) -> WriteQueue: ...
 
 
-S = TypeVar("S", bound=HasWriteQueue)
-
-
-def durable(method: Callable[Concatenate[S, P], Change[T]]) -> Callable[Concatenate[S, P], Deferred[T]]:
+def durable[S: HasWriteQueue, **P, T](
+    method: Callable[Concatenate[S, P], Change[T]],
+) -> Callable[Concatenate[S, P], Deferred[T]]:
     """Make each call of a method run its change in the queue `self.writes`."""
 
     @wraps(method)
@@ -192,12 +186,12 @@ def durable(method: Callable[Concatenate[S, P], Change[T]]) -> Callable[Concaten
     return run
 
 
-async def completed(deferred: Deferred[T]) -> T:
+async def completed[T](deferred: Deferred[T]) -> T:
     """Return a result that may have to wait for the disk."""
     return cast("T", await deferred if isinstance(deferred, Coroutine) else deferred)
 
 
-def then(deferred: Deferred[T], convert: Callable[[T], U]) -> Deferred[U]:
+def then[T, U](deferred: Deferred[T], convert: Callable[[T], U]) -> Deferred[U]:
     """Apply a function to a result that may have to wait for the disk."""
 
     async def convert_later() -> U:

@@ -1,7 +1,5 @@
 """Audience of a large room: participants who are counted instead of listed, and who receive the room's events in batches."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Limits on the rooms and sessions of a node, and on the listed participants of a room."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Final

@@ -1,7 +1,5 @@
 """Rules of a room's chat: who may write, which messages were deleted, and each sender's share of a large room's budget."""
 
-from __future__ import annotations
-
 import math
 from collections import OrderedDict
 from operator import attrgetter

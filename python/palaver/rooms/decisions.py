@@ -4,8 +4,6 @@ Each key is a multi-value register (Shapiro et al., "A comprehensive study of CR
 decision. After a merge it has all decisions that were made without knowledge of each other, and `resolve` picks the value.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import reduce
 from operator import itemgetter

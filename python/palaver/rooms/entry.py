@@ -4,8 +4,6 @@ Joins, doors, moves, `validateToken` and new tokens all ask here. The functions 
 Unix epoch. The caller must check what the room's rules do not cover: grants, bans, opening hours and free places.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec import Struct

@@ -1,7 +1,5 @@
 """Epochs and sequence numbers that no other process uses for the same room, chosen without a message to any other."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

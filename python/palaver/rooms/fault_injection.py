@@ -3,8 +3,6 @@
 Events keep their sequence numbers, so clients detect a gap and resume. The faults exist to test that recovery.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, Literal, Protocol, get_args
 

@@ -1,7 +1,5 @@
 """Routing of a room's media commands to the media nodes of its participants, and the pipes between these nodes. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Final, Protocol
 

@@ -5,8 +5,6 @@ sockets, and keeps nothing but the log. A backlog therefore begins with the unac
 replicated. `PeerNegotiation.redeliver` asks for a new offer where that is not enough.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from palaver.protocol.events import TransportAnswer, TransportIce, TransportOffer, TransportRejected, TransportRestart

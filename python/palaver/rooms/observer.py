@@ -1,7 +1,5 @@
 """Events that rooms report to webhooks and the event stream, and the store for those that are not delivered yet."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Final, Literal
 

@@ -1,12 +1,10 @@
 """A participant of a room, with its statistics and cached replies."""
 
-from __future__ import annotations
-
 import math
 import zlib
 from collections.abc import Mapping, Sequence
 from hashlib import blake2b
-from typing import TYPE_CHECKING, Any, Final, Literal, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Literal
 
 import msgspec
 from msgspec import Struct, field
@@ -36,8 +34,6 @@ if TYPE_CHECKING:
 MAX_REPLIES: Final = 64
 """Maximum number of cached replies per participant and result type. The oldest are dropped first."""
 
-T = TypeVar("T", bound=Struct)
-
 
 def request_key(params: Params) -> str:
     """Return a hash of a request's params, by which a repeated request is found in the reply cache."""
@@ -55,7 +51,7 @@ class ReplyCache:
             for request, reply in cached.items():
                 self.add(request, reply)
 
-    def replies(self, kind: type[T]) -> dict[str, T]:
+    def replies[T: Struct](self, kind: type[T]) -> dict[str, T]:
         """Return the cached replies of one result type, by the key that identifies their request."""
         return self._kinds.get(kind) or {}
 

@@ -3,10 +3,8 @@
 A `Feature` exists once in a node. A room gets the feature's `RoomPart` at its first use, and has no parts until then.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
+from typing import TYPE_CHECKING, Any, ClassVar
 
 from msgspec import Struct
 
@@ -168,9 +166,6 @@ class Feature:
         """Handle the first producer of a participant."""
 
 
-F = TypeVar("F", bound=Feature)
-
-
 class Features:
     """Registry of a node's features, and index of the open rooms that have each kind of part."""
 
@@ -192,7 +187,7 @@ class Features:
             if getattr(type(feature), name) is not getattr(Feature, name):
                 getattr(self, name).append(getattr(feature, name))
 
-    def get(self, kind: type[F]) -> F:
+    def get[F: Feature](self, kind: type[F]) -> F:
         """Return the registered feature of a class. Raise LookupError if there is none."""
         for feature in self.all:
             if isinstance(feature, kind):

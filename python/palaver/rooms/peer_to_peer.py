@@ -1,7 +1,5 @@
 """Connections between two participants of a peer-to-peer call, and the relay of their descriptions and candidates."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager

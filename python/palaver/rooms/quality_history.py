@@ -1,7 +1,5 @@
 """Quality of one participant's connection over time, in constant memory. Times are monotonic, in seconds."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from palaver.protocol.methods.media_control import NetworkQualityParams

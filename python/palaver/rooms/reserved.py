@@ -1,7 +1,5 @@
 """Names of the rooms that the node reserves for its own use."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from palaver.protocol.errors import ProtocolError

@@ -1,7 +1,5 @@
 """Permissions of participants: claims and grants of a token, roles, mutes, and overrides by the application's server."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections import defaultdict

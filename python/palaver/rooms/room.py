@@ -1,12 +1,10 @@
 """State of a room, with its participants, rules, waiting room, history of takeovers and optional parts."""
 
-from __future__ import annotations
-
 import weakref
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from operator import attrgetter
-from typing import Any, Final, Literal, Protocol, TypeVar
+from typing import Any, Final, Literal, Protocol
 
 from msgspec import UNSET, Struct
 from msgspec.structs import asdict, replace
@@ -132,7 +130,6 @@ class KnockThrottle(Struct, rename={"announced_at": "told"}):
 RoomTimer = Literal["empty", "end", "log", "speakers"]
 """Timers of a room: "empty" closes the room after the last participant has left, "end" at its maximum duration. "log" drops old
 events, and "speakers" expires active speakers."""
-Part = TypeVar("Part", bound=RoomPart)
 
 
 def _rule(name: str) -> Any:
@@ -143,7 +140,7 @@ def _rule(name: str) -> Any:
 class RoomHost(Protocol):
     """Services of a node that reach beyond one room."""
 
-    def create_part(self, room: Room, kind: type[Part]) -> Part: ...
+    def create_part[Part: RoomPart](self, room: Room, kind: type[Part]) -> Part: ...
 
     def enforce(self, room: Room, changes: RuleChanges, by: str | None, participant: Participant | None) -> None: ...
 
@@ -265,13 +262,13 @@ class Room:
     def find_participant(self, identity: str) -> Participant | None:
         return self.participants.get(self.peer_of.get(identity, ""))
 
-    def find_part(self, kind: type[Part]) -> Part | None:
+    def find_part[Part: RoomPart](self, kind: type[Part]) -> Part | None:
         for part in self.parts:
             if isinstance(part, kind):
                 return part
         return None
 
-    def part(self, kind: type[Part]) -> Part:
+    def part[Part: RoomPart](self, kind: type[Part]) -> Part:
         """Return the room's part of a kind, which is created at its first use. The part's feature must be registered."""
         if (part := self.find_part(kind)) is None:
             part = self._host.create_part(self, kind)

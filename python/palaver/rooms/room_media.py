@@ -1,7 +1,5 @@
 """Changes to the producers, consumers and transports of a room. Each change sends the events that belong to it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING
 

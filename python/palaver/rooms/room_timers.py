@@ -1,7 +1,5 @@
 """Changes of a room that depend on time: expiry, and delayed webhook events."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial

@@ -1,7 +1,5 @@
 """Enforcement of a room's rules: the effect of each kind of decision on the open room and its participants."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Final, Protocol
 

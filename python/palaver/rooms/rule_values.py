@@ -1,7 +1,5 @@
 """Values of a room's rules: locks, options, prepared settings, and the record that outlasts a room."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final, Literal, Self
 

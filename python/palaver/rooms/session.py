@@ -1,10 +1,8 @@
 """Signaling session of a client, from authentication to leaving, and the event log of a room, from which sessions resume."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Final, Literal, Protocol, TypeVar
+from typing import TYPE_CHECKING, Final, Literal, Protocol
 
 import msgspec
 from msgspec import Struct
@@ -34,7 +32,6 @@ if TYPE_CHECKING:
     from palaver.rooms.room import Room
     from palaver.rooms.tracks import SfuTransportId
 
-_P = TypeVar("_P", SdpOffer, IceCandidate)
 
 REJOINED: Final = "~"
 """Prefix of a `previous_ticket` that belongs to the client's previous session, and must not resume the new one."""
@@ -598,7 +595,7 @@ class SignalingSession(RoomEventListener):
         self.room.notify(event, to=self.participant.peer)
 
 
-def _as_params(kind: type[_P], **fields: object) -> _P:
+def _as_params[P: (SdpOffer, IceCandidate)](kind: type[P], **fields: object) -> P:
     """Validate a program's arguments like the params of a client's request. Raise ProtocolError invalid_params."""
     try:
         return JSON.decode_object(msgspec.json.encode(fields), kind)

@@ -1,7 +1,5 @@
 """Lifecycle of the sessions and rooms of a node: join, suspension, resume, and closing."""
 
-from __future__ import annotations
-
 import math
 import os
 import weakref
@@ -9,7 +7,7 @@ from bisect import bisect_left, bisect_right, insort
 from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 from itertools import chain, islice, takewhile
-from typing import Any, Final, Generic, Literal, Protocol, TypeVar, overload
+from typing import Any, Final, Literal, Protocol, overload
 from zlib import crc32
 
 from msgspec import Struct
@@ -30,7 +28,7 @@ from palaver.rooms.participant import Participant
 from palaver.rooms.parts import Features, RoomPart
 from palaver.rooms.reserved import REGISTRY
 from palaver.rooms.rights import GUEST_PREFIX, ClaimOverrides, Claims, RoomConfigClaim, is_anonymous, is_moderator
-from palaver.rooms.room import Part, Room
+from palaver.rooms.room import Room
 from palaver.rooms.room_timers import ParticipantUpdateThrottle, RoomTimers
 from palaver.rooms.rule_effects import RuleEnforcer
 from palaver.rooms.rule_values import PLAN, PreparedRoomSettings
@@ -66,15 +64,13 @@ class RandomBytePool:
         return self._block[start:end]
 
 
-K = TypeVar("K", bound=Any)
-
 MAX_RUN_KEYS: Final = 1000
 """Maximum length of one sublist of SortedKeys. Longer ones slow down insertion, shorter ones the search for the sublist."""
 KEYS_PER_RUN_FOR_REBUILD: Final = 50
 """Number of new keys per sublist from which SortedKeys sorts all keys again, which is then faster than inserting each one."""
 
 
-class SortedKeys(Generic[K]):
+class SortedKeys[K: Any]:
     """Sorted set of unique comparable keys. New keys are sorted only when the set is read, which may never happen.
 
     Removing and finding the next key take a few microseconds. The set must not change during iteration.
@@ -427,7 +423,7 @@ class SessionManager:
         """Create a session for a new socket, with a new id or the client's previous one. Joining a room registers the session."""
         return SignalingSession(id or self.new_id("s"), sink)
 
-    def create_part(self, room: Room, kind: type[Part]) -> Part:
+    def create_part[Part: RoomPart](self, room: Room, kind: type[Part]) -> Part:
         """Create a part for `Room.part`."""
         if self.rooms.get(room.id) is room:
             self.features.rooms_with[kind][room.id] = room

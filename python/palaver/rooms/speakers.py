@@ -1,7 +1,5 @@
 """Active speakers of a room, as detected by the media node or reported by clients."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from heapq import merge
 from operator import itemgetter
@@ -106,7 +104,7 @@ class SpeakerTracker(
         if self.levels_updated_at is not None and now < self.levels_updated_at + interval:
             return False
         current, announced = self._levels_of(self.loudest), self.announced_levels
-        if len(current) == len(announced) and all(map(_is_similar, current, announced)):
+        if len(current) == len(announced) and all(map(_is_similar, current, announced, strict=False)):
             return False
         self.levels_updated_at = now
         return True

@@ -1,7 +1,5 @@
 """Promotions and admissions that stay with an identity for a few minutes after its session, as during a reload of the page."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable
 from typing import Final, Protocol
 

@@ -1,7 +1,5 @@
 """History of a room's owners, and the gaps that takeovers from lost owners leave in the numbers of its events."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Timers of a node's sessions and rooms, and the throttle for frequent updates."""
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Callable, Iterator
 from typing import Final

@@ -1,7 +1,5 @@
 """Media of a participant: transports, producers and consumers, and the commands for their media node."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
 from typing import Final, Literal, Protocol

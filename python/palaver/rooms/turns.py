@@ -1,11 +1,9 @@
 """Limits on the part of each turn of the event loop that one room, and all rooms together, may use."""
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
-from typing import Final, TypeVar
+from typing import Final
 
 SHARE_SECONDS: Final = 0.025
 """Time after which a room begins no further step in the same turn of the event loop, in seconds. Each turn ends with a
@@ -28,10 +26,8 @@ NO_ROOM: Final = ""
 Steps = Iterator[None]
 """Work that yields wherever it may be interrupted until a later turn."""
 
-T = TypeVar("T")
 
-
-def in_steps(items: Iterable[T], handle: Callable[[T], object]) -> Steps:
+def in_steps[T](items: Iterable[T], handle: Callable[[T], object]) -> Steps:
     """Call `handle` for each item, and yield after every ITEMS_PER_STEP items."""
     for number, item in enumerate(items, 1):
         handle(item)

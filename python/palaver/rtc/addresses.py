@@ -4,8 +4,6 @@ Neither aiortc nor aioice has an option for this: aioice uses all addresses from
 function by one that reads a context variable first. Other peer connections in the same process are not affected.
 """
 
-from __future__ import annotations
-
 import contextlib
 import inspect
 import ipaddress

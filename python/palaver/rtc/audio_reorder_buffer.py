@@ -4,8 +4,6 @@ aiortc finds the end of a frame by the next packet, and so discards the packet b
 whole frame (RFC 7587 § 4.2, RFC 3551 § 4.4).
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from aiortc import RTCRtpReceiver

@@ -5,8 +5,6 @@ event loop at the receiver, looks like congestion to it. This estimator combines
 queuing delay has persisted for a second.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from typing import Final
 

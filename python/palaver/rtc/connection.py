@@ -3,8 +3,6 @@
 The caller must close every peer connection, even after errors.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging
@@ -34,7 +32,6 @@ from palaver.rtc.addresses import gather_on
 from palaver.rtc.encoded import keep_encoded, with_encoded_only_codecs
 from palaver.rtc.further_offer import Formats, correct_offer
 from palaver.settings.addresses import can_bind
-from palaver.timeouts import timeout_after
 
 MAX_CANDIDATE_BYTES = 1024
 """Maximum length of a candidate, in bytes. RFC 8839 § 5.1 has no limit; actual candidates are below 300 bytes."""
@@ -273,7 +270,7 @@ async def reaches_peer(pc: RTCPeerConnection, seconds: float) -> bool:
     if pair.local_candidate.type == "host" and not can_bind(pair.local_candidate.host):
         return False
     check = ice.build_request(pair, nominate=False)
-    timeout = timeout_after(seconds)
+    timeout = asyncio.timeout(seconds)
 
     def end_if_closed() -> None:  # aioice would retransmit the check on the closed socket
         if pc.signalingState == "closed" and not timeout.expired():
@@ -283,7 +280,7 @@ async def reaches_peer(pc: RTCPeerConnection, seconds: float) -> bool:
     try:
         async with timeout:
             await pair.protocol.request(check, pair.remote_addr, integrity_key=ice.remote_password.encode())
-    except (TimeoutError, stun.TransactionError):
+    except TimeoutError, stun.TransactionError:
         return False
     finally:
         with contextlib.suppress(KeyError):  # a closed connection has removed all listeners
@@ -338,7 +335,7 @@ def parse_candidate(text: str) -> RTCIceCandidate | None:
         return None
     try:
         candidate = candidate_from_sdp(text)
-    except (ValueError, AssertionError):
+    except ValueError, AssertionError:
         return None
     if candidate.ip.lower().endswith(".local") or candidate.protocol.lower() != "udp":
         return None

@@ -4,8 +4,6 @@ The tracks return `av.Packet` objects with complete frames in order. `opaque` co
 "H264", "VP9", "AV1", "opus").
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar

@@ -5,8 +5,6 @@ connected `SenderTrack` tracks, from which the senders read. A paused sender tra
 it is connected again, it can get the last video frame.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import deque

@@ -4,8 +4,6 @@ aiortc always offers its own payload types and header extension ids. If the peer
 use, which must stay (RFC 3264 § 8.3.2, RFC 8285 § 7) and must mean the same in all bundled sections (RFC 9143 § 9.1.1).
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from copy import deepcopy
 from itertools import count

@@ -1,7 +1,5 @@
 """Filter between a video receiver's buffer and its decoder, which keeps damaged pictures from applications and recordings."""
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable

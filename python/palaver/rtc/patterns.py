@@ -1,7 +1,5 @@
 """Test video and test tone in real time, which need no device or file and can be recognized by tests."""
 
-from __future__ import annotations
-
 import array
 import asyncio
 import math

@@ -4,8 +4,6 @@ aiortc joins the payloads of a frame without their boundaries, which both format
 payload, and `assemble` splits the joined payloads again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

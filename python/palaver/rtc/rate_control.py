@@ -4,8 +4,6 @@ aiortc gives each video the estimate of the whole connection, and leaves nothing
 whenever the estimate changes by a tenth, and exceed a bitrate that is too low for the picture.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Iterable

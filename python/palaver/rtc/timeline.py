@@ -4,18 +4,16 @@ The timestamps of a media section must increase, even if its source changes or w
 guaranteed by moving each frame to a common timeline when it arrives.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable, Iterator
 from fractions import Fraction
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from av import AudioFrame, AudioResampler, Packet
 from av.frame import Frame
 
-Media: TypeAlias = "Frame | Packet[Any]"  # return type of MediaStreamTrack.recv
+type Media = Frame | Packet[Any]  # return type of MediaStreamTrack.recv
 
 VIDEO_RATE = 90_000
 VIDEO_BASE = Fraction(1, VIDEO_RATE)

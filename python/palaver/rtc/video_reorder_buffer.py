@@ -5,8 +5,6 @@ packet that is 100 behind for a new stream, and does not tell its decoder of los
 their deadlines take effect with the next packet.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable

@@ -4,8 +4,6 @@ Importing this module replaces the affected names in aiortc. This must happen be
 import raises StartError if aiortc lacks one of the names, which are not part of its public API.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import random
@@ -47,7 +45,6 @@ from palaver.rtc.encoded import NegotiableCodecs, NegotiableExtensions, Passthro
 from palaver.rtc.key_frame_gate import KeyFrameGate
 from palaver.rtc.rate_control import BITRATE_ATTRIBUTE, MIN_BITRATE, AdaptiveSender, share_estimate
 from palaver.rtc.video_reorder_buffer import NackScheduler, VideoReorderBuffer
-from palaver.timeouts import timeout_after
 
 MIN_AIORTC_VERSION = "1.18.2"
 """Minimum version of aiortc. The senders and receivers of earlier versions lack methods that this module replaces."""
@@ -106,10 +103,10 @@ class _PromptIceConnection(Connection):
             checked_at = time.monotonic()
             for pair in [*self._nominated.values()]:
                 try:
-                    async with timeout_after(CONSENT_ANSWER_SECONDS):
+                    async with asyncio.timeout(CONSENT_ANSWER_SECONDS):
                         await self._pair_request(pair, self.build_request(pair, nominate=False))
                     failures = 0
-                except (TimeoutError, stun.TransactionError):
+                except TimeoutError, stun.TransactionError:
                     failures += 1
         self._query_consent_task = None  # `close` would cancel this task
         await self.close()
@@ -211,7 +208,7 @@ def _audio_level(frame: AudioFrame) -> int:
     That took half of the CPU time of a media node's event loop.
     """
     samples = memoryview(frame.planes[0]).cast("h")[::7]  # odd step, to include both stereo channels
-    power = sum(map(mul, samples, samples)) / (len(samples) * 32767**2)
+    power = sum(map(mul, samples, samples, strict=False)) / (len(samples) * 32767**2)
     return max(-127, min(0, round(10 * math.log10(power)))) if power else -127
 
 

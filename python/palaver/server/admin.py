@@ -1,7 +1,5 @@
 """Blocking client for the admin API. Do not edit: `make docs` derives this file from async_admin.py."""
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Unpack, cast

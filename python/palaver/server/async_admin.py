@@ -1,7 +1,5 @@
 """Client for the admin API on asyncio. `make docs` derives admin.py from this file, by removing `async` and `await`."""
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Unpack, cast

@@ -1,7 +1,5 @@
 """HTTP requests to the admin API on asyncio's streams, with the rules and errors of `Transport`."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import ssl
@@ -13,7 +11,6 @@ from urllib.parse import SplitResult
 
 from palaver.base.net.outgoing import Proxy, RequestFailed, default_trust, explain_failure, port_of, proxy_for, through
 from palaver.server.transport import MAX_REQUESTS, PROXY_STATUSES, as_os_error, redirect_target, split_url
-from palaver.timeouts import timeout_after
 
 _STATUS_LINE_START: Final = b"HTTP/"
 
@@ -30,7 +27,7 @@ class AsyncTransport:
         for _ in range(MAX_REQUESTS):
             parts, proxy = split_url(url), proxy_for(url)
             try:
-                async with timeout_after(self._timeout):
+                async with asyncio.timeout(self._timeout):
                     response, content = await self._exchange(method, parts, headers, body, proxy)
             except HTTPException as error:
                 raise _explain(as_os_error(error), proxy) from None

@@ -1,7 +1,5 @@
 """Translation between the arguments and results of the admin clients and the requests and responses of the admin API."""
 
-from __future__ import annotations
-
 import json
 import math
 import re
@@ -71,7 +69,7 @@ def decode_response(url: str, status: int, body: bytes) -> dict[str, Any]:
         if 200 <= status < 300:
             return content
         error = AdminError(status, content["error"]["data"]["reason"], content["error"]["message"])
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         error = AdminError(
             status, "http", f"{url} answers with HTTP {status}: is this the side port of a node with http.admin_token?"
         )

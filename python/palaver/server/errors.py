@@ -1,7 +1,5 @@
 """Errors and warnings of `palaver.server`."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 from palaver.errors import PalaverError

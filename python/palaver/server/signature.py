@@ -1,7 +1,5 @@
 """Signature of webhooks by LiveKit's scheme: a JWT whose `sha256` claim is the hash of the body."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 from typing import Final

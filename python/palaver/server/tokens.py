@@ -1,7 +1,5 @@
 """Tokens for participants, and the signed requests of nodes: webhooks and join authorization."""
 
-from __future__ import annotations
-
 import base64
 import hmac
 import json

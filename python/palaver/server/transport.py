@@ -1,7 +1,5 @@
 """Blocking HTTP requests to the admin API, through the proxy that the environment names."""
 
-from __future__ import annotations
-
 import re
 import ssl
 from collections.abc import Mapping

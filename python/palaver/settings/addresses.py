@@ -1,7 +1,5 @@
 """Checks for addresses in settings: hosts and ports, origins of pages, and URLs of STUN and TURN servers."""
 
-from __future__ import annotations
-
 import ipaddress
 import re
 import socket

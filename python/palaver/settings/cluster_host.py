@@ -1,7 +1,5 @@
 """Choice of a node's gossip address if cluster.host is "auto" or a network, so that all replicas can share their settings."""
 
-from __future__ import annotations
-
 import ipaddress
 import socket
 import time

@@ -1,7 +1,5 @@
 """Validation rules for the settings of the cluster."""
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from collections.abc import Iterator

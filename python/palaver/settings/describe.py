@@ -1,7 +1,5 @@
 """Descriptions of all settings, for the manual and for the commands that print a configuration or environment variables."""
 
-from __future__ import annotations
-
 import functools
 import itertools
 import json

@@ -1,7 +1,5 @@
 """Settings of `palaver dev`, for this machine alone or for the local network."""
 
-from __future__ import annotations
-
 import errno
 import logging
 import re

@@ -3,8 +3,6 @@
 The preset lies below all sources of settings. It is applied after them, because some of its values depend on theirs.
 """
 
-from __future__ import annotations
-
 import secrets
 import socket
 from collections.abc import Callable, Container, Iterator

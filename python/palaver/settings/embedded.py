@@ -1,13 +1,11 @@
 """Settings of a node inside another program: other defaults than those of `palaver serve`, and the same validation."""
 
-from __future__ import annotations
-
 import hmac
 import os
 import secrets
 from collections.abc import Iterator, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 from msgspec.structs import replace
@@ -24,7 +22,7 @@ from palaver.settings.workers import Worker, worker_settings
 if TYPE_CHECKING:
     from palaver.static_types import SettingsDict
 
-GivenSettings: TypeAlias = "SettingsDict | str | os.PathLike[str] | Settings | None"
+type GivenSettings = SettingsDict | str | os.PathLike[str] | Settings | None
 """Settings as a program passes them: values by name, the path of a TOML file, or a complete tree."""
 
 KEY_ID: Final = "embedded"

@@ -1,7 +1,5 @@
 """Secrets and keys: their text forms, the files that hold them, and the keys that a development node creates."""
 
-from __future__ import annotations
-
 import base64
 import fcntl
 import hmac
@@ -80,7 +78,7 @@ def public_key(pem: str) -> PublicKeyTypes:
             if is_certificate
             else load_pem_public_key(pem.encode())
         )
-    except (ValueError, UnsupportedAlgorithm):
+    except ValueError, UnsupportedAlgorithm:
         raise ValueError("is not a PEM public key") from None
     check_kind(key)
     return key
@@ -164,7 +162,7 @@ def _pem_of_der(der: bytes) -> str | None:
 
     try:
         key = load_der_public_key(der)
-    except (ValueError, UnsupportedAlgorithm):
+    except ValueError, UnsupportedAlgorithm:
         return None
     return key.public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo).decode()
 

@@ -1,7 +1,5 @@
 """Current settings, and the rules which settings a reload can change and which need a restart."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 import msgspec

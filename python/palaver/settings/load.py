@@ -1,7 +1,5 @@
 """Loading of settings from a TOML file, the environment and flags, with errors that name the line."""
 
-from __future__ import annotations
-
 import difflib
 import json
 import os
@@ -462,7 +460,7 @@ def parse_text(setting: Setting, text: str) -> object:
     if setting.is_list or setting.is_table:
         try:
             return json.loads(text)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             form = "separated by commas, or a JSON array" if setting.is_list else "as a JSON object"
             raise ValueError(f"must be {setting.rule} {form}") from None
     if setting.is_switch:
@@ -510,7 +508,7 @@ def _parts(value: object) -> Iterable[tuple[str | int, object]]:
 def _format_value(value: object) -> str:
     try:
         text = json.dumps(value, ensure_ascii=False, default=str)
-    except (ValueError, RecursionError):  # an integer with thousands of digits
+    except ValueError, RecursionError:  # an integer with thousands of digits
         return f"this {type(value).__name__}"
     text = without_userinfo(text)
     return text if len(text) <= 60 else text[:57] + "…"

@@ -1,7 +1,5 @@
 """NATS settings of `cluster` and `events`: servers, credentials, and validation rules."""
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Callable, Iterator
 from contextlib import suppress

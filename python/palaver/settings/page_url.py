@@ -1,7 +1,5 @@
 """Public base URL of a node, and the URL of its meeting page for `palaver invite` and `palaver doctor`."""
 
-from __future__ import annotations
-
 from typing import Final
 from urllib.parse import urlsplit
 
@@ -59,7 +57,7 @@ def _find_certified_host(host: str, port: int) -> str:
         pem = ssl.get_server_certificate((host, port), timeout=CERTIFICATE_SECONDS)
         extensions = x509.load_pem_x509_certificate(pem.encode()).extensions
         names = extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-    except (OSError, ValueError, x509.ExtensionNotFound):
+    except OSError, ValueError, x509.ExtensionNotFound:
         return host
     hosts = [name for name in names.get_values_for_type(x509.DNSName) if "*" not in name]
     hosts += map(str, names.get_values_for_type(x509.IPAddress))

@@ -1,7 +1,5 @@
 """Warnings about settings that are valid but probably unintended, such as a secret that is easy to guess."""
 
-from __future__ import annotations
-
 import ipaddress
 import os
 from collections.abc import Iterator, Mapping

@@ -1,7 +1,5 @@
 """Rules that involve more than one setting, such as ports that two listeners would share."""
 
-from __future__ import annotations
-
 import ipaddress
 import itertools
 import re

@@ -1,7 +1,5 @@
 """Certificates of a node: PEM files, their checks, and the self-signed certificate of a development node."""
 
-from __future__ import annotations
-
 import json
 import os
 import re
@@ -156,7 +154,7 @@ def mismatch_hint(certificate: str, key: str) -> str:
     try:
         public = load_pem_private_key(read_pem(key), None).public_key()
         chain_keys = [entry.public_key() for entry in load_pem_x509_certificates(read_pem(certificate))]
-    except (OSError, ValueError, TypeError, InvalidVersion, UnsupportedAlgorithm):
+    except OSError, ValueError, TypeError, InvalidVersion, UnsupportedAlgorithm:
         return ""
     if public in chain_keys:
         position = 1 + [candidate == public for candidate in chain_keys].index(True)
@@ -204,7 +202,7 @@ def _is_reusable(path: Path, wanted: Sequence[GeneralName], now: datetime) -> bo
     try:
         certificate = x509.load_pem_x509_certificate(path.read_bytes())
         names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-    except (OSError, ValueError, x509.ExtensionNotFound):
+    except OSError, ValueError, x509.ExtensionNotFound:
         return False
     return now < certificate.not_valid_after_utc - MIN_REMAINING and set(wanted) <= set(names)
 

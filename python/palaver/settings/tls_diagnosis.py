@@ -3,8 +3,6 @@
 Messages never quote a file's content, which may be a private key. The module is imported only after a failure.
 """
 
-from __future__ import annotations
-
 import base64
 import os
 import re
@@ -196,9 +194,9 @@ def _identify_der(data: bytes) -> Content:
     for load, content in loaders:
         try:
             load(data)
-        except (ValueError, x509.InvalidVersion):
+        except ValueError, x509.InvalidVersion:
             continue
-        except (TypeError, UnsupportedAlgorithm):  # a key with a passphrase, or with a rare algorithm
+        except TypeError, UnsupportedAlgorithm:  # a key with a passphrase, or with a rare algorithm
             return content
         return content
     return UNKNOWN

@@ -1,7 +1,5 @@
 """Workers: several node processes behind one port, each with its own additional ports, name and state directory."""
 
-from __future__ import annotations
-
 import math
 import socket
 from collections.abc import Iterator

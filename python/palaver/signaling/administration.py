@@ -1,7 +1,5 @@
 """Administration of rooms and participants, shared by moderators' requests and the admin API."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Generator, Iterable, Iterator
 from dataclasses import dataclass, field

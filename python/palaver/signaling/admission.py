@@ -1,7 +1,5 @@
 """Admission of clients and requests: states, grants, rate limits, overload, and refused joins."""
 
-from __future__ import annotations
-
 import logging
 import math
 from collections import Counter, OrderedDict

@@ -1,7 +1,5 @@
 """Base class of the features that add methods to the protocol, or have a say in joins and bans."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Protocol
 

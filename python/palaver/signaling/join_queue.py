@@ -1,7 +1,5 @@
 """Queue of the joins that a busy node cannot admit yet, and the pace at which it admits them."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter, OrderedDict
 from functools import partial

@@ -1,7 +1,5 @@
 """Media side of signaling: choice of media nodes, negotiation, ICE servers, publishing, and reports from media nodes."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import hmac
@@ -13,7 +11,7 @@ from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, 
 from dataclasses import dataclass, field
 from functools import lru_cache, partial
 from itertools import chain, islice
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 from palaver.base.construction import part_of_node
 from palaver.native import first_bad_sdp_line
@@ -503,13 +501,10 @@ def require_media(sdp: str, rights: MediaRights) -> None:
     raise ProtocolError("forbidden", "you are not allowed to send or receive any of the offered media", need=need)
 
 
-T = TypeVar("T")
-
-
 class TimeLimitedAwait(Protocol):
     """Function that awaits a media node's reply, and cancels the request and raises TimeoutError after a time limit."""
 
-    def __call__(self, request: Awaitable[T], /) -> Awaitable[T]: ...
+    def __call__[T](self, request: Awaitable[T], /) -> Awaitable[T]: ...
 
 
 SLOW_REQUESTS: Final = 8
@@ -549,7 +544,7 @@ class MediaNegotiator:
                 return
         check_sdp(sdp, max_bytes)
 
-    async def ask(self, request: Awaitable[T]) -> T:
+    async def ask[T](self, request: Awaitable[T]) -> T:
         """Await a request to a media node.
 
         Raise ProtocolError bad_sdp, codec_unsupported or media_unavailable. A request that takes too long fails with
@@ -587,7 +582,7 @@ class MediaNegotiator:
         return result
 
 
-async def retry_at_media_nodes(
+async def retry_at_media_nodes[T](
     choose_node: Callable[[], MediaNode],
     attempt: Callable[[MediaNode], Awaitable[T | None]],
     *,

@@ -1,11 +1,9 @@
 """Client requests on their way through the handlers, and the rate-limit state of their senders."""
 
-from __future__ import annotations
-
 from collections import OrderedDict, deque
 from collections.abc import Callable, Container, Coroutine, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 from weakref import WeakValueDictionary, ref
 
 from msgspec import UNSET, Raw, Struct, UnsetType
@@ -24,11 +22,11 @@ from palaver.rooms.session import SignalingSession
 from palaver.rooms.turns import NO_ROOM
 from palaver.signaling.ports import Connection, Span, Tracer
 
-Outcome: TypeAlias = "Struct | Exception | Wait | Forward | Coroutine[Any, Any, Outcome]"
+type Outcome = Struct | Exception | Wait | Forward | Coroutine[Any, Any, Outcome]
 """Return value of a handler: a result, an error (which it may also raise), a wait, a forward, or a coroutine that returns one."""
-Step: TypeAlias = Callable[[], Outcome]
+type Step = Callable[[], Outcome]
 """Rest of a handler, which runs after a wait. The room and the session may have changed meanwhile."""
-Resume: TypeAlias = Callable[[Step | None], None]
+type Resume = Callable[[Step | None], None]
 """Function that ends a wait by running a step, or with None the whole handler again. Does nothing if the request is answered.
 Must not be called by the handler of another request, whose reply would then follow the events of this one."""
 
@@ -325,7 +323,7 @@ class Message(Struct, eq=False, gc=False):
         return session.room, session.participant
 
 
-MessageOrDict: TypeAlias = Message | Mapping[str, Any]
+type MessageOrDict = Message | Mapping[str, Any]
 """Request as a program passes it. A dict has the arguments of `SignalingMessageHandler.make_message` as its keys."""
 
 

@@ -1,7 +1,5 @@
 """Message path of signaling: decode, admit, route, reply, then send the events that the request caused."""
 
-from __future__ import annotations
-
 import logging
 import math
 from collections import OrderedDict

@@ -3,8 +3,6 @@
 A move is a new join: the client gets the event `youMoved` with a token for the destination, leaves its room, and joins there.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Assembly of a node's signaling layer: creates sessions, request handlers and router, and wires them together."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from typing import Any, Final
 
@@ -42,7 +40,6 @@ from palaver.signaling.media import (
     MediaNegotiator,
     ProducerManager,
     StreamRouter,
-    T,
     TimeLimitedAwait,
 )
 from palaver.signaling.message_handler import SignalingMessageHandler
@@ -73,7 +70,7 @@ class NodePressure(Struct, frozen=True, kw_only=True):
     """Used fraction of the node's memory."""
 
 
-async def _without_timeout(work: Awaitable[T]) -> T:
+async def _without_timeout[T](work: Awaitable[T]) -> T:
     return await work
 
 

@@ -4,8 +4,6 @@ The gateway, the media package and the cluster implement them. Tests use these i
 same test suite.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from typing import Final, Literal, Protocol, TypeGuard
 

@@ -4,8 +4,6 @@ A room gets the planned settings when the first participant joins. Changes by mo
 Changes to the plan also apply to the open room.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass

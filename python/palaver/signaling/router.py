@@ -1,7 +1,5 @@
 """Routing of requests to their handlers, setup of the native fast path, and queries about rooms that other nodes own."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import dataclass
 from functools import partial
@@ -338,7 +336,7 @@ class RoomQueryHandler:
             outcome = self._execute(query)
         except ProtocolError as error:
             return _encode_error(error)
-        except (msgspec.MsgspecError, KeyError):  # the query is from another release
+        except msgspec.MsgspecError, KeyError:  # the query is from another release
             return _encode(RoomQueryReply())
         if isinstance(outcome, Forward):
             rule = "the request concerns rooms of two nodes: check tokens for other rooms with a token for any room"

@@ -1,7 +1,5 @@
 """Callbacks of an application that runs in the node's process, in place of `auth.ask` and of a webhook URL."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Awaitable, Callable
 from typing import Any, Final, NamedTuple

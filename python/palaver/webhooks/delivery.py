@@ -1,7 +1,5 @@
 """Delivery of events to one receiver, with limited concurrency, until each has arrived or expired."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import random
@@ -15,7 +13,6 @@ from palaver.base.tasks import TaskSet, cancel_and_wait
 from palaver.errors import PalaverError
 from palaver.protocol.errors import ProtocolError
 from palaver.settings import WebhookSettings
-from palaver.timeouts import timeout_after
 from palaver.webhooks.schedule import DeliveryQueue, RoomState
 
 log = logging.getLogger(__name__)
@@ -153,7 +150,7 @@ class EventSender(ABC):
         due = self._paused_until if now < self._paused_until else self.queue.next_due()
         seconds = None if due is None or len(self._tasks) >= MAX_CONCURRENT_REQUESTS else max(0.0, due - now)
         with suppress(TimeoutError):
-            async with timeout_after(seconds):
+            async with asyncio.timeout(seconds):
                 await self._wake.wait()
 
     async def _deliver(self, number: int) -> None:

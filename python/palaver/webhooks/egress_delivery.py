@@ -4,8 +4,6 @@ The URLs come with the events, but the receivers in the journal are fixed: one f
 egress's list of webhooks. Within a receiver, each egress has its own order, so a URL that refuses its events delays no other.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Iterator
 from functools import partial

@@ -1,7 +1,5 @@
 """Conversion of observed room events to numbered webhook events. Clock and random numbers are arguments."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from copy import copy
 from itertools import count

@@ -1,7 +1,5 @@
 """Delivery of events to one URL by HTTP POST, respecting its Retry-After header."""
 
-from __future__ import annotations
-
 import re
 import time
 from collections import deque
@@ -152,6 +150,6 @@ def parse_retry_after(retry_after: str, now: float) -> float:
         seconds = (
             float(retry_after) if retry_after.isdecimal() else parsedate_to_datetime(retry_after).timestamp() - now
         )
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return 0.0
     return min(max(seconds, 0.0), MAX_RETRY_AFTER_SECONDS)

@@ -1,7 +1,5 @@
 """Authorization of joins by an application, and the fallback if it does not respond."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

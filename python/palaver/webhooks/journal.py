@@ -3,8 +3,6 @@
 All calls block, so they must run in a thread. With WAL and synchronous=FULL, events are on disk when `write` returns.
 """
 
-from __future__ import annotations
-
 import errno
 import logging
 import math

@@ -1,14 +1,12 @@
 """Asynchronous writer of the event journal, which stores events in batches on its own thread."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import deque
 from collections.abc import Callable
 from contextlib import closing
 from itertools import islice
-from typing import Final, TypeVar
+from typing import Final
 
 from palaver.base.storage.disk_access import AnyPath
 from palaver.base.storage.disk_threads import DiskThreads
@@ -16,7 +14,6 @@ from palaver.webhooks.event_encoder import JournalRecord
 from palaver.webhooks.journal import DeliveredEvent, Journal
 
 log = logging.getLogger(__name__)
-T = TypeVar("T")
 
 MAX_BATCH: Final = 1000
 """Maximum number of events per transaction."""
@@ -68,7 +65,7 @@ class JournalWriter:
         self._delivered.append(delivered)
         self._wake.set()
 
-    async def read(self, read: Callable[[Journal], T], *, waits: bool = False) -> T:
+    async def read[T](self, read: Callable[[Journal], T], *, waits: bool = False) -> T:
         """Call a function with the journal on the writer's thread. Raise DiskTimeoutError, unless the caller `waits`."""
         return await (self._thread.run if waits else self._thread.read)(read, self._journal)
 

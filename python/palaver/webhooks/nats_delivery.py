@@ -1,7 +1,5 @@
 """Publication of events to a stream of NATS JetStream, with retries until the stream has stored them."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

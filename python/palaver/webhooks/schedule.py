@@ -16,8 +16,6 @@ The events that have stepped aside form a second queue of their room, which hold
 of them, oldest first, until they have arrived or expired.
 """
 
-from __future__ import annotations
-
 import heapq
 from bisect import bisect_right
 from collections import deque

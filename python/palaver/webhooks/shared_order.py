@@ -11,8 +11,6 @@ queues, the one with the oldest event goes first, by the wall clock. Nodes excha
 Nobody waits for a node that does not answer, because it may never return.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 import zlib

@@ -1,7 +1,5 @@
 """Service that connects the observer of rooms with the event journal and the deliveries."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math
@@ -12,7 +10,7 @@ from collections.abc import Awaitable, Callable, Collection, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 import msgspec
 from msgspec import Struct
@@ -26,7 +24,6 @@ from palaver.protocol.mixes import Mix
 from palaver.rooms.observer import RoomChangeEvent, RoomIncarnation, UndeliveredEvents
 from palaver.settings import EventSettings, WebhookSettings
 from palaver.settings.groups import receiver_names
-from palaver.timeouts import timeout_after
 from palaver.webhooks.callbacks import EVENT_CALLBACK, Callback, CallbackEventSender
 from palaver.webhooks.delivery import DISCARDED_HELP, EventSender
 from palaver.webhooks.egress_delivery import EgressEventSender, EgressFormat, egress_receivers, mix_of, queues_for
@@ -54,7 +51,6 @@ MAX_POLL_SECONDS: Final = 0.05
 """Maximum time that one poll of a flush counts as waiting, in seconds. The rest is a stall, in which nothing could be sent."""
 CLOSING_EVENTS: Final = ("track_unpublished", "recording_ended", "participant_left", "room_finished")
 
-T = TypeVar("T")
 IsElsewhere = Callable[[RoomIncarnation], Awaitable[bool]]
 SentElsewhere = Callable[[RoomIncarnation], Awaitable[Collection[str]]]
 JOURNAL_FILE: Final = "events.sqlite"
@@ -468,10 +464,10 @@ class WebhookService:
 
     async def _wait_for_writes(self) -> None:
         with suppress(TimeoutError):  # a failing disk must not prevent reading
-            async with timeout_after(MAX_WRITE_WAIT_SECONDS):
+            async with asyncio.timeout(MAX_WRITE_WAIT_SECONDS):
                 await self.wait_beyond(self._encoder.last - 1)
 
-    async def _read(self, read: Callable[[Journal], T], *, waits: bool = False) -> T:
+    async def _read[T](self, read: Callable[[Journal], T], *, waits: bool = False) -> T:
         """Read from the journal. Raises ProtocolError unavailable if the disk fails."""
         try:
             return await self._journal_writer.read(read, waits=waits)

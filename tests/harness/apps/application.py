@@ -1,7 +1,5 @@
 """Application server that authorizes joins (`auth.ask`) and verifies the signature of the requests."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """The classroom of the manual in a web server with several workers, and its pupils."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Clients and applications for tests of nodes that `embed` runs."""
 
-from __future__ import annotations
-
 from contextlib import asynccontextmanager
 
 from harness.rtc.media import LOOPBACK

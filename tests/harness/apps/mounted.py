@@ -1,7 +1,5 @@
 """An application with a login by cookie, and uvicorn on the test's event loop."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import asynccontextmanager, nullcontext
 

@@ -1,7 +1,5 @@
 """State of a room as the receiver of webhooks can reconstruct it from events in the order of `seq`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

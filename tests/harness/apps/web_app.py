@@ -1,7 +1,5 @@
 """aiohttp server on loopback for test applications, such as webhook receivers."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 

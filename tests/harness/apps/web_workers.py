@@ -1,7 +1,5 @@
 """Web servers with several worker processes, as their users start them."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

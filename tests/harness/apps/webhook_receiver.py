@@ -1,7 +1,5 @@
 """HTTP server that receives webhooks, verifies their signature, and replies as configured."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import hashlib

@@ -3,8 +3,6 @@
 The page's Content Security Policy stays in force. It forbids `wait_for_function`, so waits use promises or locators.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

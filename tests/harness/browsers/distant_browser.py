@@ -1,7 +1,5 @@
 """DistantBrowser: a browser on a simulated host whose link to the node has a long round trip."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import subprocess

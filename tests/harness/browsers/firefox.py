@@ -1,7 +1,5 @@
 """Firefox, controlled by WebDriver BiDi. Playwright needs a later release than Debian's."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -4,8 +4,6 @@ The browsers keep their default settings, apart from synthetic devices that need
 trust one more authority.
 """
 
-from __future__ import annotations
-
 import asyncio
 import shlex
 import shutil

@@ -1,7 +1,5 @@
 """Cheap participants for meetings with many cameras, and checks of what a page plays of them."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import contextmanager

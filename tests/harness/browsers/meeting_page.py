@@ -1,10 +1,8 @@
 """Calls on the meeting page."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 from playwright.async_api import Browser, Page
@@ -34,7 +32,6 @@ BOTH_PLAY = """() => {
         one.shadowRoot ? videos(one.shadowRoot) : one.localName === "video" ? [one] : []);
     return videos(document).filter((one) => one.videoWidth && one.currentTime).length === 2;
 }"""
-T = TypeVar("T")
 
 
 def join_url(node: RunningNode, identity: str, mode: str = "node", auto: bool = True, **claims: Any) -> str:
@@ -58,7 +55,7 @@ class Meeting:
         self._stack = stack
         self._node: RunningNode | None = None
 
-    async def enter_context(self, somebody: AbstractAsyncContextManager[T]) -> T:
+    async def enter_context[T](self, somebody: AbstractAsyncContextManager[T]) -> T:
         """Enter a context that ends with the test."""
         return await self._stack.enter_async_context(somebody)
 

@@ -1,7 +1,5 @@
 """Execution of the JavaScript modules of the meeting page and the console in Node, without a browser."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

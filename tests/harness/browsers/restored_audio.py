@@ -1,7 +1,5 @@
 """Count of the audio packets that Chromium has lost and restored from redundant copies (RFC 2198)."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

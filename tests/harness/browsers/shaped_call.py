@@ -3,8 +3,6 @@
 The viewer's link is a ShapedLink, so delay, loss and bandwidth can change during the call.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager

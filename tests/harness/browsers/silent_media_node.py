@@ -1,7 +1,5 @@
 """A call between two pages in Chromium, in a cluster on simulated hosts whose media node can fall silent."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager

@@ -1,7 +1,5 @@
 """A steady tone as the microphone of a meeting page, and the pauses that another page hears in it."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from harness.browsers.browser import Participant

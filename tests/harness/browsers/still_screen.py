@@ -1,7 +1,5 @@
 """A shared screen that never changes, and the time until a late joiner sees it sharply."""
 
-from __future__ import annotations
-
 import asyncio
 
 from harness.browsers.browser import Participant

@@ -1,7 +1,5 @@
 """Worker processes for agents, which count in their stored state how often the job has changed hands."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import time

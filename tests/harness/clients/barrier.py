@@ -1,7 +1,5 @@
 """The barrier between a change of a room and the assertions about other clients, whose events may arrive after the reply."""
 
-from __future__ import annotations
-
 import asyncio
 
 from harness.clients.raw_client import RawClient

@@ -4,8 +4,6 @@ A scenario is a list of steps. A step is the name of a method of `Scene`, alone 
 its own room, relay and token server, so all scenes run at the same time. Steps wait for outcomes and never assert durations.
 """
 
-from __future__ import annotations
-
 import asyncio
 import http.client
 import json

@@ -3,8 +3,6 @@
 It sends messages, reads those of others, and keeps its session when its node fails.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time

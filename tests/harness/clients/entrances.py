@@ -3,8 +3,6 @@
 The tests of the promises run against each row of `CLIENTS`, and fail if a route of a door has no row.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
@@ -221,7 +219,7 @@ class RawConnection:
                 headers = {name.lower(): value for name, _, value in (line.partition(": ") for line in lines)}
                 status = int(line.split()[1])
                 body = await self.reader.read() if status > 101 else b""
-        except (asyncio.IncompleteReadError, ConnectionError):
+        except asyncio.IncompleteReadError, ConnectionError:
             return self.response
         self.response = Response(status, headers, body)
         return await self.read_response() if status == 100 else self.response
@@ -234,7 +232,7 @@ class RawConnection:
                 if size >= 126:
                     size = int.from_bytes(await self.reader.readexactly(2 if size == 126 else 8))
                 payload = await self.reader.readexactly(size)
-            except (asyncio.IncompleteReadError, ConnectionError):
+            except asyncio.IncompleteReadError, ConnectionError:
                 self.close_code = 1006
                 break
             if first & 15 == CLOSE:

@@ -1,7 +1,5 @@
 """Reader of a node's event stream (server-sent events)."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import AsyncIterator

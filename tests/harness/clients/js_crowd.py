@@ -1,7 +1,5 @@
 """Many clients of the TypeScript package in one process, with their default timers."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import AsyncIterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Calls of the Python client between simulated hosts, one of which changes networks without notice to the node."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager, closing
 from pathlib import Path

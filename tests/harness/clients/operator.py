@@ -1,7 +1,5 @@
 """Clients for a node's side port: admin API, metrics and readiness."""
 
-from __future__ import annotations
-
 import json
 import ssl
 import urllib.error

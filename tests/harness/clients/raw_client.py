@@ -1,7 +1,5 @@
 """Minimal client over aiohttp's WebSocket, which sends only what a test requests."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

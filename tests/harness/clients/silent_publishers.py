@@ -1,7 +1,5 @@
 """Participants who announce a microphone and a camera but have no media connection, so that a hundred are cheap."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager

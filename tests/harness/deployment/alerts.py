@@ -1,7 +1,5 @@
 """Evaluation of the Prometheus alert rules in deploy/ against the metrics of a test node."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Renderer of the Helm chart in deploy/. Uses helm if installed, otherwise the Go program in `helm/`."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

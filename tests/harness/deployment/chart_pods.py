@@ -1,7 +1,5 @@
 """ChartPods: the containers of the rendered Helm chart at a ContainerEngine, without Kubernetes."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

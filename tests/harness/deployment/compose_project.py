@@ -1,7 +1,5 @@
 """ComposeProject: the unchanged deploy/compose.yaml under Docker's own Compose, at a ContainerEngine."""
 
-from __future__ import annotations
-
 import json
 import os
 import secrets

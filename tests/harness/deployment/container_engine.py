@@ -4,8 +4,6 @@ The engine reads the images of `harness.deployment.container_images`, and keeps 
 No route leads out of its network. The end of its first process ends all containers, and with them their mounts and networks.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

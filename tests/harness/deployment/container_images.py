@@ -3,8 +3,6 @@
 The base image and the layers stay in target/containers, so a repetition only builds what follows from a changed wheel.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import ssl

@@ -4,8 +4,6 @@ A container's root has this machine's /usr, the Python of the tests and this sou
 folders of the test, and a hosts file replaces the name server. tests/test_containers.py runs the real image.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -4,8 +4,6 @@ PALAVER_WHEEL may name a wheel, as `make release-check` does. The manual's comma
 dependencies that it allows. Otherwise scripts stand for `venv` and `pip`, and the service runs this source tree.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

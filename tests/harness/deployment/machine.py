@@ -5,8 +5,6 @@ the tests and this source tree are mounted below /opt/tests, because the sandbox
 The shipped files are in /clone/deploy.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

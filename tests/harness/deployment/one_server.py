@@ -3,8 +3,6 @@
 PALAVER_WHEEL may name a wheel, as in harness.deployment.installation. Otherwise the service runs this source tree.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -1,7 +1,5 @@
 """TCP proxies around the pods of a `StatefulSet`: the ingress for clients, and sidecars for the links between nodes."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import ssl

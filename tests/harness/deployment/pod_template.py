@@ -1,7 +1,5 @@
 """PodTemplate: what a kubelet derives from the rendered Helm chart for a container, such as its user, variables and volumes."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import stat

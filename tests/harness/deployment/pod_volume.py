@@ -8,8 +8,6 @@
 | read-only | writes and syncs fail with EROFS, also in open files | `pod_volume.c` |
 """
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager

@@ -1,7 +1,5 @@
 """A call between two meeting pages in the production cluster, which loses the machine that owns the call's room."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import AsyncIterator

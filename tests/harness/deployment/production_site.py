@@ -4,8 +4,6 @@ systemd with the sandbox of the service, nginx and Chromium are real. `SUBSTITUT
 that are not, and `prepared_site` takes the place of step 1.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 import socket

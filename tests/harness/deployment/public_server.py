@@ -1,7 +1,5 @@
 """PublicServer: the server of docs/one-server.md with public addresses, and guests who reach it from their own networks."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, closing
 from itertools import count

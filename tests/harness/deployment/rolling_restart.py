@@ -1,7 +1,5 @@
 """Rolling restart of three nodes behind HAProxy, as for an upgrade, under load and while participants are in calls."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import signal

@@ -1,7 +1,5 @@
 """`palaver serve` started as by systemd, with the command, environment, credentials and socket from deploy/systemd/."""
 
-from __future__ import annotations
-
 import configparser
 import re
 import shlex

@@ -4,8 +4,6 @@ Commands, variables, volumes, the hook before a stop and the grace period come f
 a new address and boot id. A volume is a folder whose path replaces the mount path, and DNS is each pod's own /etc/hosts.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

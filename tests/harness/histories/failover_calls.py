@@ -3,8 +3,6 @@
 Tests check that the calls continue, and benchmarks measure how long their video freezes.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, ExitStack, asynccontextmanager

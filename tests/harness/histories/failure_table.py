@@ -1,7 +1,5 @@
 """Table of what each kind of client notices of each failure. Tests check every cell, and docs/guarantees.md shows the table."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 KILL, POWER_LOSS, STALL, DRAIN = ALL = ("kill", "power loss", "stall", "drain")

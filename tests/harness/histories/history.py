@@ -4,8 +4,6 @@ A history has the clients' requests, replies and events, and the injected faults
 serves simulated and real nodes alike.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass, field
 from typing import Any, Final, Literal, NamedTuple

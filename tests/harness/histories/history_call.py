@@ -4,8 +4,6 @@ In each call, moderators make decisions, participants compete for leases, and al
 was locked before the first fault, and that strangers try to enter.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress

@@ -1,7 +1,5 @@
 """Losses that docs/guarantees.md permits, and the evidence that a history must have for each."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from enum import Enum

@@ -1,7 +1,5 @@
 """Faults of the machines and the network of a `Testbed`."""
 
-from __future__ import annotations
-
 import math
 import random
 from collections.abc import Collection, Sequence

@@ -1,7 +1,5 @@
 """Judge that compares a `History` with the promises of docs/guarantees.md, and counts the losses that it excuses."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Interface between the clients and faults of a history and its cluster, which has simulated or real nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Collection, Coroutine
 from dataclasses import dataclass
 from typing import Any, Final, Protocol

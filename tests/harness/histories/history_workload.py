@@ -1,7 +1,5 @@
 """Course of a scenario in any `Testbed`: calls run, and each fault is followed by its repair and an audit."""
 
-from __future__ import annotations
-
 import random
 
 from harness.histories.history import History

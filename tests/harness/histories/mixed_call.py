@@ -13,8 +13,6 @@
 | recorder | started by the room's owner | the files of otto and lena grow |
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

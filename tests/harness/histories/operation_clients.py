@@ -11,8 +11,6 @@
 Rivals and intruders ignore readiness, and begin as soon as the pod's port is open.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import random

@@ -3,8 +3,6 @@
 Each operation begins with a healthy cluster. Afterwards, the cluster must become healthy again without further help.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 import re

@@ -1,7 +1,5 @@
 """Testbed for `history_workload` with node processes on simulated hosts, default timers and Palaver's Python client."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -1,7 +1,5 @@
 """Testbed for `history_workload` in virtual time, with clients that follow the rules of Palaver's own."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Collection, Coroutine, Generator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Failures of a room's owner, with a participant at each node who observes the takeover."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 

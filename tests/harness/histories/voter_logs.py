@@ -1,7 +1,5 @@
 """Comparison of the logs that the voters of a calm cluster have on their disks."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from itertools import combinations

@@ -1,7 +1,5 @@
 """ICE candidates in all formats that WebRTC libraries and applications produce."""
 
-from __future__ import annotations
-
 from typing import Any
 
 LINES = [f"candidate:{port} 1 udp 2122194687 127.0.0.1 {port} typ host generation 0" for port in range(4001, 4007)]

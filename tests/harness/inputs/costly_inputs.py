@@ -1,7 +1,5 @@
 """The most expensive inputs that are known for each entrance, and a node that measures what they cost."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import gzip

@@ -1,7 +1,5 @@
 """A room with many objects of every kind, and the most expensive request of each method, to check the cost of requests."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from contextlib import suppress

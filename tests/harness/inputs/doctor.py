@@ -1,7 +1,5 @@
 """Settings with mistakes, and the findings of `palaver doctor` about them."""
 
-from __future__ import annotations
-
 import json
 import socket
 import subprocess

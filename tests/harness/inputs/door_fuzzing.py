@@ -1,7 +1,5 @@
 """Seeded random inputs for the doors: Protobuf messages with arbitrary fields, and mutations of valid bytes."""
 
-from __future__ import annotations
-
 import os
 import random
 from typing import Any

@@ -1,7 +1,5 @@
 """SDP offers composed of media sections, as browsers, gateways and streaming tools write them."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 

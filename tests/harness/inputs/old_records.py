@@ -1,7 +1,5 @@
 """Ended records, as a node has them after a long time of service."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Permissions as listed in the tables of docs/tokens.md."""
 
-from __future__ import annotations
-
 import re
 from functools import cache
 from pathlib import Path

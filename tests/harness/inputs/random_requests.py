@@ -1,7 +1,5 @@
 """Generator of random, valid requests for all methods. Most of them refer to existing objects."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from typing import Any

@@ -6,8 +6,6 @@ On SIGUSR1, the node prints a line with the longest turn since the last such lin
 in which other processes have the core, so the result hardly depends on the load of the machine.
 """
 
-from __future__ import annotations
-
 import asyncio
 import runpy
 import signal

@@ -3,8 +3,6 @@
 With `start`, the SDK's default models for voice activity and turn detection run locally. With `dev` they would call a service.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """Caller of a voice agent: a participant of python_sdk.py who speaks and understands the language of agent_tones.py."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time

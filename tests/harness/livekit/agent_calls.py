@@ -1,7 +1,5 @@
 """Conversation with the voice agent of agent.py, from the caller's side."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

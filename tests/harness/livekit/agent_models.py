@@ -1,7 +1,5 @@
 """Speech recognition, language model and speech synthesis for the language of agent_tones.py. They need no service."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from agent_tones import BACK, RATE, REPLIES, Recognizer, synthesize

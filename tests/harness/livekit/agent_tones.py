@@ -1,7 +1,5 @@
 """Language for tests of voice agents, in which each word is a tone. The agent and the caller both use this module."""
 
-from __future__ import annotations
-
 import numpy as np
 
 RATE = 24_000

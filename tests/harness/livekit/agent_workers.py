@@ -1,7 +1,5 @@
 """Agent workers: processes with LiveKit's Agents SDK, and a worker whose messages a test writes."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """Load balancer that forwards each connection to the next node."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator

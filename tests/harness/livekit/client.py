@@ -1,7 +1,5 @@
 """Participants with LiveKit's SDKs, for tests."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

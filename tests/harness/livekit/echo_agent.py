@@ -1,7 +1,5 @@
 """Agent with LiveKit's Agents SDK that repeats the audio of the participant `otto`. Its RPC method returns its process id."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 

@@ -1,7 +1,5 @@
 """Participants with LiveKit's Go SDK: the program in `go/`, and the media files that the program publishes."""
 
-from __future__ import annotations
-
 from fractions import Fraction
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Room without sockets in which LiveKit clients exchange data packets."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

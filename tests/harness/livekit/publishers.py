@@ -1,7 +1,5 @@
 """Many video publishers with LiveKit's Python SDK in one process, which takes commands like python_sdk.py."""
 
-from __future__ import annotations
-
 import asyncio
 
 import numpy as np

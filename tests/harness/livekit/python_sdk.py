@@ -3,8 +3,6 @@
 The SDK has its own WebRTC threads and ignores SIGINT, so the process ends itself with its input.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import io

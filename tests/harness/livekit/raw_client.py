@@ -1,7 +1,5 @@
 """LiveKit client without an SDK and without media, for requests and failures that SDKs do not produce on demand."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager

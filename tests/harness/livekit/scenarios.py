@@ -3,8 +3,6 @@
 `FEATURES` and `BROWSER_FEATURES` name the scenarios. The list in docs/coming-from-livekit.md is generated from these names.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
@@ -346,7 +344,7 @@ async def _talk(lena: LiveKitClient, mike: LiveKitClient) -> None:
     async def is_answered() -> bool:
         try:
             return await lena.run("call", "mike", "hello") == "lena says hello"
-        except (AssertionError, Error):  # a call fails while a client reconnects
+        except AssertionError, Error:  # a call fails while a client reconnects
             return False
 
     await wait_until(is_answered, pause=0.5)

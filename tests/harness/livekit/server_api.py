@@ -1,7 +1,5 @@
 """Calls of LiveKit's server APIs with any token, which the SDKs do not allow, and a cluster to send them to."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

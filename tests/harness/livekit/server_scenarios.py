@@ -3,8 +3,6 @@
 `SERVER_FEATURES` has a name for each scenario, from which the list in docs/coming-from-livekit.md is made.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 from collections.abc import Awaitable, Callable

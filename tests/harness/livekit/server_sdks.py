@@ -1,7 +1,5 @@
 """LiveKit's SDKs for servers, which manage rooms. Both take the methods of the JavaScript SDK, with the same arguments."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

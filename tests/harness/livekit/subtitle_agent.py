@@ -1,7 +1,5 @@
 """Hidden agent that transcribes every speaker of a room, with LiveKit's Agents SDK. The command `start` runs a worker."""
 
-from __future__ import annotations
-
 import os
 
 from agent_models import STT

@@ -1,7 +1,5 @@
 """TCP proxy before one node, with the kinds of outages that real proxies have."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress

@@ -8,8 +8,6 @@ Servers and routers have public addresses. A device only reaches its router, whi
 an answer. No namespace has a route to the real network.
 """
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """HostCluster: node processes in separate network namespaces, with invitations from an authority."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor

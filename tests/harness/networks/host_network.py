@@ -5,8 +5,6 @@ visible on the machine itself. Faults are rules of that bridge, for UDP and TCP 
 root, `ip` (iproute2) and `nft` (nftables).
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """UDP proxy with limited bandwidth between a browser and the media node."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import AsyncIterator

@@ -4,8 +4,6 @@ WHERE is a seed or the URL of a NATS server. The first line of its output is its
 number of each message accepted by the system, as 8 bytes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -4,8 +4,6 @@ A `LinkTestbed` starts processes with links. All processes run in the event loop
 the test, so nothing is read while the test does not await.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Protocol

@@ -1,7 +1,5 @@
 """Network namespaces: one for each test process, and the moves of a thread between namespaces."""
 
-from __future__ import annotations
-
 import ctypes
 import os
 import re

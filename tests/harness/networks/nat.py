@@ -4,8 +4,6 @@ Each private host has a public address at the router, for IPv4 and IPv6. The rou
 port, and has no hairpinning. Only signaling passes between the outside and the private addresses, as through a load balancer.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from harness.networks.host_network import HostNetwork

@@ -1,7 +1,5 @@
 """Ports for programs that cannot report a port of the kernel's choice, and for servers that stop and start again."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import socket

@@ -1,7 +1,5 @@
 """Talker for the link tests that runs `link_talker.py` as a separate process."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import subprocess

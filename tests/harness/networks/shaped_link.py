@@ -4,8 +4,6 @@ A program (`network_shaper.c`) connects two TAP devices, because not every kerne
 compiler.
 """
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from contextlib import suppress

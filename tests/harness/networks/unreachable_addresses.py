@@ -1,7 +1,5 @@
 """Addresses without a running server."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager

@@ -7,8 +7,6 @@ Debian 12's libfaketime is no alternative: if it leaves the monotonic clock alon
 (libfaketime's issue 426), and a node sleeps while it orders a certificate.
 """
 
-from __future__ import annotations
-
 import struct
 import subprocess
 import time

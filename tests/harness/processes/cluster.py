@@ -1,7 +1,5 @@
 """Clusters of node processes on loopback, and their membership views."""
 
-from __future__ import annotations
-
 import signal
 import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence

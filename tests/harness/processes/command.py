@@ -1,7 +1,5 @@
 """Execution of the `palaver` command, to its end or beside a test. `harness.processes.process` starts nodes."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import subprocess

@@ -3,8 +3,6 @@
 A thread or process updates its counters after it has acted, so a test can see an effect before the effect is counted.
 """
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 from collections import Counter

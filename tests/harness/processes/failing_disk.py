@@ -1,7 +1,5 @@
 """File system with injected faults for a separate process, through a preloaded library (`failing_disk.c`)."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

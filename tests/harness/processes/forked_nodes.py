@@ -3,8 +3,6 @@
 `main` runs in the prepared process, whose argument is the descriptor on which requests arrive.
 """
 
-from __future__ import annotations
-
 import gc
 import importlib
 import os

@@ -4,8 +4,6 @@ A node reports by `palaver_cluster_formed` that its members, links, records, vot
 not heard of the others yet reports the same, so the wait also compares the number of its links.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING
 

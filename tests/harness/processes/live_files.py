@@ -1,7 +1,5 @@
 """Access to the files of a running node, whose threads create, rename and remove files at any time."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

@@ -7,8 +7,6 @@ with serving_process(directory, **stall.environ) as node, stall.of(node.process.
 For a slow disk, see the switch `busy` of `FailingDisk`.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import signal

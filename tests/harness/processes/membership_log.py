@@ -1,7 +1,5 @@
 """Assertions about membership changes that nodes of a cluster have observed."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from harness.processes.cluster import ClusterNode

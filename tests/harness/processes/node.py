@@ -1,7 +1,5 @@
 """A node on loopback and free ports, in the event loop of the test."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import AsyncIterator, Callable

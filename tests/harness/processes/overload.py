@@ -1,7 +1,5 @@
 """Forced overload of a node in this process."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 

@@ -1,7 +1,5 @@
 """Launcher of node processes for all tests and benchmarks."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

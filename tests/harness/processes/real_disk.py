@@ -1,7 +1,5 @@
 """File systems of a test's own, which are really full or hang. Mounting them needs root."""
 
-from __future__ import annotations
-
 import ctypes
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Settings for test nodes, and the key that signs their tokens."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """Builds of the Go programs that tests use."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import shutil

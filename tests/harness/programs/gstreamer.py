@@ -1,7 +1,5 @@
 """GStreamer's bindings, which only the system's Python has."""
 
-from __future__ import annotations
-
 import subprocess
 
 import pytest

@@ -1,7 +1,5 @@
 """Code that README.md and docs/ show. Tests run it as printed. `make docs` copies whole programs there from examples/."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

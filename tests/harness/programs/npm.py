@@ -1,7 +1,5 @@
 """Tools for tests of the TypeScript client, as installed by `make client`."""
 
-from __future__ import annotations
-
 import fcntl
 import re
 import shutil

@@ -6,8 +6,6 @@
 A test that runs without this step installs what it needs itself.
 """
 
-from __future__ import annotations
-
 import shutil
 import sys
 from pathlib import Path

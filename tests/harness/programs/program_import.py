@@ -1,7 +1,5 @@
 """Import of programs in tools/ and docs/, which are not part of the package."""
 
-from __future__ import annotations
-
 import importlib.util
 from pathlib import Path
 from types import ModuleType

@@ -1,7 +1,5 @@
 """The README's commands, run in a shell as printed, but with free ports and a separate state directory."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal

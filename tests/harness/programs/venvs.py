@@ -1,7 +1,5 @@
 """Virtual environments for large Python packages whose dependencies conflict with those of the tests."""
 
-from __future__ import annotations
-
 import fcntl
 import subprocess
 import sys

@@ -3,8 +3,6 @@
 python aged_user.py URL TOKEN TOKEN   # prints what two users get in the room `demo`, or why one is refused
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

@@ -4,8 +4,6 @@ A test is a black-box test unless it uses an internal name of Palaver, a private
 The functions, fixtures and constants of the test's file count as part of the test that names them.
 """
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Iterator, Mapping

@@ -6,8 +6,6 @@ release.
 It prints `in` after joining, and its statistics as JSON after SIGTERM.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import signal

@@ -3,8 +3,6 @@
 Each input line is an expression over `driver` and `received`, and each output line the `repr` of its value.
 """
 
-from __future__ import annotations
-
 import sys
 
 from palaver.core import BroadcastReceived, ClusterDriver, KeyManager

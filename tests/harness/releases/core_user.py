@@ -4,8 +4,6 @@ python -P core_user.py alone   # needs only palaver_core
 python -P core_user.py mixed   # uses palaver_core and palaver.core in one process
 """
 
-from __future__ import annotations
-
 import asyncio
 import importlib
 import logging

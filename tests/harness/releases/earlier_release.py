@@ -1,7 +1,5 @@
 """Installations of earlier releases, each with its own Python packages and native libraries, built from the git history."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import shutil

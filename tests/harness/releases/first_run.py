@@ -4,8 +4,6 @@ The nodes and tools/install.py are the real ones. A script replaces cargo, whose
 this source tree.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

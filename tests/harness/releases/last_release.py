@@ -13,8 +13,6 @@ To repeat single tests, name the pairing and patterns of their ids:
     PYTHONPATH=tests .venv/bin/python -m harness.releases.last_release clients 'tests/browser/test_meeting.py::*'
 """
 
-from __future__ import annotations
-
 import fcntl
 import json
 import os

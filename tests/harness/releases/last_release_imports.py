@@ -42,7 +42,7 @@ def _find(module: str, name: str) -> Any:
     """Return what `from module import name` gave in the last release. Of several homes, the most similar path counts."""
     try:
         return _attribute(module, name)
-    except (ImportError, AttributeError):
+    except ImportError, AttributeError:
         if f"{module}.{name}" in PLAN["public"]:
             raise
     if homes := _homes().get(name):

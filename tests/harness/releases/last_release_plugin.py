@@ -4,8 +4,6 @@
 therefore the harness of the last release, and `palaver` is the package that the plan's `package` names.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import subprocess

@@ -5,8 +5,6 @@
 The program prints `in` after joining, and then the number of speakers whenever they are announced.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 

@@ -5,8 +5,6 @@ python -P wheel_user.py broadcast TEXT         # prints the text as a second mem
 python -P wheel_user.py import                 # imports every module, and prints their names
 """
 
-from __future__ import annotations
-
 import asyncio
 import importlib
 import json

@@ -1,7 +1,5 @@
 """Wheels that the real build backends make from the libraries of `make tools`, so that a test compiles nothing."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Encoding of single frames with the encoders of aiortc."""
 
-from __future__ import annotations
-
 from aiortc.codecs import base
 from av.frame import Frame
 

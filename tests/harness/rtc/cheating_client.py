@@ -1,7 +1,5 @@
 """Participant with a modified client, who sends and receives more media than they announce to the node."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator

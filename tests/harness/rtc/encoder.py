@@ -3,8 +3,6 @@
 The encoder is a process of its own, because the muxer blocks its whole process while it connects.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

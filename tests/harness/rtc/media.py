@@ -1,7 +1,5 @@
 """Real peer connections over loopback: publishers, subscribers, and sinks that count frames."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """Python clients in a room of a node, exchanging media."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import AsyncIterator
 from typing import Any

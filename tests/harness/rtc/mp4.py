@@ -1,7 +1,5 @@
 """Encoded colors and tones for recordings, and a reader that finds them in a mix."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from ctypes.util import find_library

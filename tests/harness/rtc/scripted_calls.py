@@ -3,8 +3,6 @@
 Each participant publishes a microphone and a camera, and receives the tracks of everybody else.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import gzip

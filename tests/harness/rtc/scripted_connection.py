@@ -3,8 +3,6 @@
 The connection sends no media and starts no SCTP association.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 import secrets

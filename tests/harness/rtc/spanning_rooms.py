@@ -1,7 +1,5 @@
 """Rooms whose media use several node processes. Each node is a region of its own, so each client's media use its home."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Iterable, Mapping
 from contextlib import asynccontextmanager

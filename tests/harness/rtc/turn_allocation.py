@@ -1,7 +1,5 @@
 """Allocations at a TURN server, made with aioice."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """Check of the bandwidth estimates of many publishers that use libwebrtc, and send 10 frames a second."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 from harness.suite.waiting import wait_until

@@ -1,7 +1,5 @@
 """Python clients in calls over node processes, and measurements of interrupted video."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import asynccontextmanager, contextmanager, suppress

@@ -1,7 +1,5 @@
 """Clients of WHIP and WHEP: requests with offers that encoders write, and a player that counts frames."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import ssl

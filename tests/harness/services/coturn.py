@@ -1,7 +1,5 @@
 """coturn with time-limited credentials, as nodes issue them, or with a fixed user."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from collections.abc import AsyncIterator

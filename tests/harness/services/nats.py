@@ -1,7 +1,5 @@
 """nats-server on loopback that can be restarted."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import signal
@@ -76,7 +74,7 @@ def _read_ports_file(process: subprocess.Popen[bytes], file: Path) -> dict[str, 
         assert process.poll() is None, "nats-server has ended"
         try:
             return json.loads(file.read_bytes())
-        except (OSError, ValueError):  # missing or incomplete
+        except OSError, ValueError:  # missing or incomplete
             return {}
 
     return poll_until(read, "nats-server listens")

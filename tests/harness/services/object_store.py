@@ -1,7 +1,5 @@
 """SeaweedFS as a real server of the S3 API, with one bucket and two access keys."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

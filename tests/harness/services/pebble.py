@@ -1,7 +1,5 @@
 """Pebble, the ACME test server of Let's Encrypt, with a name server that answers every name with one address."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import ssl

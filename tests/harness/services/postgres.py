@@ -1,7 +1,5 @@
 """PostgreSQL server of a test, on a Unix socket in a temporary directory."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

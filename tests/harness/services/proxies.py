@@ -1,7 +1,5 @@
 """Reverse proxies on loopback with the configuration files of deploy/proxies/."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

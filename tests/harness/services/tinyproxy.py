@@ -1,7 +1,5 @@
 """tinyproxy on loopback: a forward proxy that requires a password."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Certificates from test authorities, TLS contexts that trust them, and a client that resumes TLS sessions."""
 
-from __future__ import annotations
-
 import socket
 import ssl
 from datetime import datetime

@@ -1,7 +1,5 @@
 """Simulated workers for agents in a simulated cluster: they register, accept jobs, report, freeze and reconnect."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

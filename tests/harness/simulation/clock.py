@@ -1,7 +1,5 @@
 """Clock that only changes when a test sets `now`."""
 
-from __future__ import annotations
-
 
 class Clock:
     def __init__(self, now: float = 1000.0) -> None:

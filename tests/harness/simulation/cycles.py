@@ -1,7 +1,5 @@
 """Detection of reference cycles, whose memory only the garbage collector can free."""
 
-from __future__ import annotations
-
 import gc
 from collections import Counter
 from collections.abc import Iterator

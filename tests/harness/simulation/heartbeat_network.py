@@ -1,7 +1,5 @@
 """Simulated links with real heartbeats, dormancy and alarms. A plain MemoryNetwork only simulates the resulting timeouts."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -4,8 +4,6 @@ These are harder on a busy node than today's: they give up a silent socket at on
 Like today's, they try every second while they may have a seat.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from functools import partial

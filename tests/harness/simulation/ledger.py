@@ -1,7 +1,5 @@
 """Stores of a ledger for tests without a node, and a disk whose writes a test ends."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 

@@ -4,8 +4,6 @@ Signaling, routing, admission and the pace of handshakes are the product's code.
 the queue of offers are models. `impatient_clients.py` has the clients.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator

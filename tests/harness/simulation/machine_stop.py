@@ -1,7 +1,5 @@
 """Simulated cluster of machines with several workers, and the messages that the end of one machine causes."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from functools import partial

@@ -9,8 +9,6 @@ The caller provides time and randomness, so the same seed and the same PYTHONHAS
 Exceptions of a listener propagate to the caller that advances the clock.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Simulated cluster: signaling planes, routers and links in virtual time. Histories are reproducible by their seed."""
 
-from __future__ import annotations
-
 import hashlib
 import math
 import random

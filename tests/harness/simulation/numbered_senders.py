@@ -4,8 +4,6 @@ Each sends numbered messages, and repeats unacknowledged ones. After a lost conn
 necessary at another node. `missed`, `repeated` and `lost_sessions` must stay empty whatever happens to the nodes.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Mapping
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Signaling plane without sockets, in virtual time. Clients record the messages that they receive."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Coroutine, Sequence

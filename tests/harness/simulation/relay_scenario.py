@@ -1,7 +1,5 @@
 """Three peers that exchange signaling messages, with or without the native fast path. Both must produce the same result."""
 
-from __future__ import annotations
-
 import json
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """A media node that is reached over a simulated link."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Awaitable, Coroutine

@@ -1,7 +1,5 @@
 """Stage that checks replication: a second plane rebuilds all rooms before each message, and must respond identically."""
 
-from __future__ import annotations
-
 import copy
 import random
 from typing import Any

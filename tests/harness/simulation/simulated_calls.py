@@ -1,7 +1,5 @@
 """Simulated participants in calls over media nodes, in virtual time. Like real clients, they recover from failures."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from harness.simulation.nodes import ConnectionBroken, MediaCluster
@@ -35,7 +33,7 @@ class SimulatedParticipant:
             self.peer = client.peer
             self._begin()
             self._publish_camera()
-        except (Refusal, ConnectionBroken):
+        except Refusal, ConnectionBroken:
             client.lose()
 
     def _publish_camera(self) -> None:

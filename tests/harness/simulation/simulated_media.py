@@ -1,7 +1,5 @@
 """Simulated media node without packets, which computes who receives whose video."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine, Generator, Sequence
 from dataclasses import dataclass
 from typing import Any

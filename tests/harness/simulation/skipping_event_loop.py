@@ -1,7 +1,5 @@
 """Event loop with virtual time and real sockets. When nothing else is pending, its clock jumps to the next timer."""
 
-from __future__ import annotations
-
 import asyncio
 import selectors
 from collections.abc import Coroutine

@@ -1,7 +1,5 @@
 """Media nodes without media, one of which answers offers only when a test continues it."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from palaver.signaling.ports import SdpWithConsumerMids

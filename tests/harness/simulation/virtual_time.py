@@ -1,7 +1,5 @@
 """Scheduler with virtual time, which advances only on request, and a processor on which work takes such time."""
 
-from __future__ import annotations
-
 import heapq
 from collections import deque
 from collections.abc import Callable

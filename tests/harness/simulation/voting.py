@@ -1,7 +1,5 @@
 """Operations on the voters of a simulated cluster, and claimants of leases that bypass rooms and clients."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import pairwise
 

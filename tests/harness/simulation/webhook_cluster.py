@@ -1,7 +1,5 @@
 """Simulated cluster whose webhooks are delivered on demand."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

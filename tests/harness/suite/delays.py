@@ -4,8 +4,6 @@ pytest starts again with the library of `delays.c` preloaded, which then acts in
 workers and commands. The seed chooses the delays. The kernel still schedules the threads, so a run does not repeat exactly.
 """
 
-from __future__ import annotations
-
 import ctypes
 import hashlib
 import os

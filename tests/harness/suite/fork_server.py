@@ -4,8 +4,6 @@ A request is one message with a JSON value and descriptors. Its first descriptor
 child's pid, and later its exit code. Processes that have inherited a `ForkServer` can therefore all use it.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import signal

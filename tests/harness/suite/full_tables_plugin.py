@@ -4,8 +4,6 @@ In the process of the tests, every further record evicts another one at once. No
 and keep their fixed limit for revocations of TURN.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import closing, suppress
 from pathlib import Path

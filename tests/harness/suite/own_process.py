@@ -4,8 +4,6 @@ Threads, sockets and caches that begin in a namespace stay there, and would brea
 copy of pytest that has collected the tests but has run none.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import socket
@@ -59,7 +57,7 @@ class OwnProcesses:
         except KeyboardInterrupt:  # the signal may have been sent only to this process
             process.send_signal(signal.SIGINT)
             raise
-        except (EOFError, ConnectionError):
+        except EOFError, ConnectionError:
             self.end_process()
             return _crash_reports(test, f"the process of this file ended with {process.returncode}")
         if not keeps_process:
@@ -104,7 +102,7 @@ class OwnProcesses:
                 connection.send(
                     [config.hook.pytest_report_to_serializable(config=config, report=each) for each in reports]
                 )
-        except (EOFError, ConnectionError):
+        except EOFError, ConnectionError:
             pass
         finally:
             tear_down_fixtures(next(iter(self._tests.values())).session)

@@ -1,8 +1,6 @@
 """Pytest plugin (`-p harness.suite.remote_owner_plugin`) that connects clients of a `Stage` to another node than the room's
 owner."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -6,8 +6,6 @@ The report of a failure shows how long pytest, nodes, browsers and other childre
 once, with new fixtures, only if a wait was longer than its timer (`harness.suite.uses.timer_of`). Every other failure is a fault.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 import time

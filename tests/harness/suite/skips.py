@@ -1,7 +1,5 @@
 """Pytest plugin that turns unexpected skips into failures (`--strict-skips`), so that a green CI has run every test."""
 
-from __future__ import annotations
-
 from collections.abc import Generator
 
 import pytest

@@ -1,7 +1,5 @@
 """Table of the slices into which `make soak` divides the soak suite. A slice takes at most 45 minutes on two idle cores."""
 
-from __future__ import annotations
-
 import re
 from typing import NamedTuple
 

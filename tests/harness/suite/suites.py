@@ -16,8 +16,6 @@ Within a suite, `--schedule` selects the tests that can share a run of pytest:
 | parallel | all others |
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from pathlib import Path
 

@@ -3,8 +3,6 @@
 The harness calls `require` wherever it provides something that needs a marker. Programs outside pytest need no markers.
 """
 
-from __future__ import annotations
-
 import os
 from typing import TYPE_CHECKING
 

@@ -4,8 +4,6 @@ A child process runs `main`, which samples /proc/PID/task/TID/schedstat. A threa
 test for the GIL.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import select

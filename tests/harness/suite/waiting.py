@@ -5,8 +5,6 @@ environment variable `TEST_TIMEOUT_FACTOR` multiplies the value. A test that mus
 limit of its own, and says why.
 """
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import os

@@ -1,7 +1,5 @@
 """The admin API of a real node, over loopback."""
 
-from __future__ import annotations
-
 import asyncio
 import sqlite3
 import threading

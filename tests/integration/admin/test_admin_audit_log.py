@@ -1,7 +1,5 @@
 """Log entries for admin operations and for refused admin tokens."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Admin and AsyncAdmin of palaver.server: the same operations, arguments and errors, with real nodes and faulty servers."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import json

@@ -1,7 +1,5 @@
 """The examples of docs/admin.md and docs/events.md run as printed."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

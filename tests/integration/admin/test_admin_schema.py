@@ -1,7 +1,5 @@
 """schemathesis: requests made from the OpenAPI document, good and bad ones, against a real node."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 from urllib.parse import parse_qsl, urlsplit

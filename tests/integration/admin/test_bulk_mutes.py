@@ -1,7 +1,5 @@
 """Mutes of everybody in a large room through the admin API."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from contextlib import AsyncExitStack

@@ -1,7 +1,5 @@
 """Room events reach a real webhook receiver once, in order and with their actor, across a takeover."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing
 from pathlib import Path

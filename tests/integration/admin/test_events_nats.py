@@ -1,7 +1,5 @@
 """A real node publishes room events to a real JetStream server, which is killed, stalls, or has no stream yet."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import AsyncIterator, Iterator

@@ -1,7 +1,5 @@
 """The JavaScript package palaver-rtc/server behaves like palaver.server."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import hmac

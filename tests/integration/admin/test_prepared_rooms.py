@@ -1,7 +1,5 @@
 """Prepared rooms apply at all nodes, and survive killed nodes and a full restart."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time

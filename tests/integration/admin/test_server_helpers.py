@@ -1,7 +1,5 @@
 """Tokens, webhook verification and the admin client of palaver.server, checked against real nodes."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import socket

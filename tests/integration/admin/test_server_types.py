@@ -1,7 +1,5 @@
 """The types of palaver.server, as mypy and FastAPI see them in a user's program."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """A real node sends room events to a real webhook receiver."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager

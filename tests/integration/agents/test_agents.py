@@ -1,7 +1,5 @@
 """Agents of real worker processes: if a worker dies, another one continues in the same seat."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time

@@ -3,8 +3,6 @@
 unit/features/agents/test_agents.py checks the time of a takeover on a simulated clock, and `make soak-agents` measures it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 import signal

@@ -1,7 +1,5 @@
 """Anonymous clients at real nodes: without keys, with workers, and through the loss of a node."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from pathlib import Path

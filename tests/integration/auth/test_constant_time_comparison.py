@@ -1,7 +1,5 @@
 """Secrets are compared in constant time: by hmac.compare_digest, whole, wherever the first wrong byte is."""
 
-from __future__ import annotations
-
 import hmac
 import time
 

@@ -1,7 +1,5 @@
 """Invitations are valid at all nodes, across a kill and a full restart, until they are revoked. So are locks."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The join hook, with real nodes and an HTTP server that refuses, hangs, fails and recovers."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from pathlib import Path

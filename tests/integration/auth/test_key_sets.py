@@ -1,7 +1,5 @@
 """auth.jwks: key sets from files and from an issuer on loopback, while they change, break and come back."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time

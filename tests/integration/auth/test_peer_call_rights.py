@@ -1,7 +1,5 @@
 """Grants and moderator mutes in peer-to-peer calls of Python clients."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Certificates and secrets that are replaced on disk while a node runs, without a signal."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 import time

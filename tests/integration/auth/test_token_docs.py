@@ -1,7 +1,5 @@
 """The examples of docs/tokens.md print tokens that a node takes, as far as this machine has their languages."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """`make_token` and `makeToken` refuse arguments without effect, and their explicit spellings take effect at a node."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from pathlib import Path

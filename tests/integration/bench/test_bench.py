@@ -1,7 +1,5 @@
 """The load generator against a real node, with a small version of each preset. Only counts are checked, no timings."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

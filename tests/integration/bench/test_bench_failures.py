@@ -1,7 +1,5 @@
 """Load tests with proxies, several addresses and failing nodes: the right process is measured, and the real cause is named."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

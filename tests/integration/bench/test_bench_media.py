@@ -1,7 +1,5 @@
 """The scenario `media` of `palaver bench`: real video through a node."""
 
-from __future__ import annotations
-
 import asyncio
 
 from harness.processes.node import RunningNode, running_node

@@ -1,7 +1,5 @@
 """A benchmark fails instead of publishing a cost if its work was refused or lost, or has missed the tuned path."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """`make bench` measures the figures of the README and the costs beside baselines, and writes them as tables and charts."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """`palaver bench` as a process, against a node in the test's own loop."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

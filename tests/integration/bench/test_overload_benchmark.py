@@ -1,7 +1,5 @@
 """`make bench-overload` measures each of its cases, and marks doubtful rows in the manual."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

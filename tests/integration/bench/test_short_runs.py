@@ -1,7 +1,5 @@
 """Every benchmark runs to its end with all its parts. The runs use the debug build, so their figures mean nothing."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The commands about settings, as a user runs them."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """`palaver dev` and `palaver serve` as processes: printed addresses, signals and startup errors."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

@@ -1,7 +1,5 @@
 """SIGHUP makes `palaver serve` reload its settings. Invalid settings never affect its clients."""
 
-from __future__ import annotations
-
 import signal
 import socket
 import ssl

@@ -1,7 +1,5 @@
 """`palaver token` as a user runs it: a process, its output and its exit code."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Commands reach the local node over TLS, whatever the state of the side port's certificate."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
 from pathlib import Path

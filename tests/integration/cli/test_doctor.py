@@ -1,7 +1,5 @@
 """`palaver doctor` reports each misconfiguration with its remedy, using real files, ports, certificates and servers."""
 
-from __future__ import annotations
-
 import asyncio
 import fcntl
 import os

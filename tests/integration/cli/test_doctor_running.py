@@ -1,7 +1,5 @@
 """`palaver doctor` inspects a running node and queries its health issues."""
 
-from __future__ import annotations
-
 import socket
 import ssl
 import threading

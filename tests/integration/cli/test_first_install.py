@@ -1,7 +1,5 @@
 """The installation commands of docs/deploying.md, run in a temporary folder and checked by `palaver doctor`."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

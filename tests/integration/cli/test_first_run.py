@@ -1,7 +1,5 @@
 """The node of a first `make run` starts with aiortc, and switches to the native engine when that has been built."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import socket

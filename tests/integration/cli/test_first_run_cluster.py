@@ -3,8 +3,6 @@
 The commands and tools/install.py are the real ones. A script replaces cargo, and delivers the libraries of this source tree.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """The link of `palaver invite` leads to the meeting page, and `palaver doctor` reports a link that does not."""
 
-from __future__ import annotations
-
 import asyncio
 
 import aiohttp

@@ -1,7 +1,5 @@
 """The commands of the README. test_benchmark_report.py runs `make bench`."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from pathlib import Path

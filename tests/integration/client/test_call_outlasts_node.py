@@ -1,7 +1,5 @@
 """A peer-to-peer call of the Python client continues on the same tracks without its node, until somebody ends it."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import AsyncIterator
 from types import SimpleNamespace

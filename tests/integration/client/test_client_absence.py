@@ -1,7 +1,5 @@
 """The Python client sends nothing after an absence until its program says so, and replaces the connection to a silent peer."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -1,7 +1,5 @@
 """The bot against a real node, as a library and as a command."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import signal

@@ -1,7 +1,5 @@
 """Order, size, timeouts and errors of `say` and `ask` in both clients, with a real node that has the default limits."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import sys

@@ -4,8 +4,6 @@ The client has to notice the change itself, because a dead connection only times
 `make bench-networks` measures how soon the video is back.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

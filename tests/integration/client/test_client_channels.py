@@ -1,7 +1,5 @@
 """Channels between Python clients, on real connections and a real node."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import re

@@ -1,7 +1,5 @@
 """Congestion on the link of a Python client, which sends receiver reports and REMB but no transport-wide feedback."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import AsyncExitStack, closing
 from fractions import Fraction

@@ -1,7 +1,5 @@
 """Our two clients, and one written from docs/protocol.md alone, lose no message when nodes or networks fail."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import signal

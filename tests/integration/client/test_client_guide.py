@@ -1,7 +1,5 @@
 """The programs of docs/python-client.md and docs/recording.md run as printed, with a real node and another participant."""
 
-from __future__ import annotations
-
 import re
 import signal
 from asyncio.subprocess import Process

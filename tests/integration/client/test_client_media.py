@@ -1,7 +1,5 @@
 """The client against a real node: calls through the media node and from peer to peer, frames counted at both ends."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 from typing import Any

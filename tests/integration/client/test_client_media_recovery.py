@@ -1,7 +1,5 @@
 """Media of the Python client recover from lost sockets, sessions and peer connections."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from typing import Any

@@ -1,7 +1,5 @@
 """Peer-to-peer calls of the Python client: further tracks, lost and refused descriptions, and peers of other makers."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import re

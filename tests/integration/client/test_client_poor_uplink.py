@@ -1,7 +1,5 @@
 """A Python client that publishes over a poor link: its bitrate, and the recording of its room."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import AsyncIterator

@@ -4,8 +4,6 @@ The steps are the methods of `harness.clients.client_scenarios.Scene`.
 `SCENARIO=text pytest …` runs the rows whose name has that text.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from contextlib import AsyncExitStack

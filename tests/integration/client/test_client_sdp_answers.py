@@ -1,7 +1,5 @@
 """SDP answers of the Python client to offers of browsers and other peers, including unsupported sections."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Clients with default timers keep their seats through outages of a proxy, restarts of machines, and a failover with a login."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import signal

@@ -1,7 +1,5 @@
 """The end of a session: a draining node names another one, a node closes the connection, or the client leaves."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

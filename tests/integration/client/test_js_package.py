@@ -1,7 +1,5 @@
 """The TypeScript client as its users get it: built from its source, installed in each way, and in a call by its example."""
 
-from __future__ import annotations
-
 import gzip
 import json
 import re

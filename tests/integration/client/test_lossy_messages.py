@@ -1,7 +1,5 @@
 """Lossy messages use data channels with the media node, and the WebSocket for clients without a channel."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

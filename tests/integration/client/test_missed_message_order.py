@@ -1,7 +1,5 @@
 """A program that sorts messages by `(epoch, seq)` gets the room's order, also for those that arrive with a snapshot."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """RPC between a Python and a JavaScript client at different nodes, one of which is killed."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import signal

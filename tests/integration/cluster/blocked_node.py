@@ -3,8 +3,6 @@
 Prints its node id, waits for a line, says `blocked`, holds the interpreter, and says `free` with what its driver has told.
 """
 
-from __future__ import annotations
-
 import ctypes
 import sys
 

@@ -1,7 +1,5 @@
 """A node whose Python interpreter blocks for ten seconds stays alive, because its native thread answers probes."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import time

@@ -1,7 +1,5 @@
 """An operator administers all rooms of a cluster through any of its nodes."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager

@@ -1,7 +1,5 @@
 """Cluster admission through the command line: invitations, key rotation and bans of running nodes."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Commands that inspect a running cluster, and a development cluster of two nodes."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -5,8 +5,6 @@ test fails hosts of its own: a member that went twice within a minute is kept ou
 damping). HOSTS=… takes more of them or fewer. Killed, stopped and restarted processes: test_cluster_processes.py.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """The link contract over sockets, between real cluster members on loopback, and the refusal of non-members."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import socket

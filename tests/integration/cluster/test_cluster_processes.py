@@ -1,7 +1,5 @@
 """Clusters of real processes on loopback: they form, lose nodes, and get them back."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import socket

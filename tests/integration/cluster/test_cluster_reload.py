@@ -1,7 +1,5 @@
 """Changes of admission in a running cluster: SIGHUP adds and removes keys and authorities, and tickets expire."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from pathlib import Path

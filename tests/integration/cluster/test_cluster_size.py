@@ -1,7 +1,5 @@
 """Two machines with `rooms.partition = "refuse"` get a warning, and three that start or restart get none."""
 
-from __future__ import annotations
-
 import pytest
 
 from harness.processes.formation import wait_until_formed

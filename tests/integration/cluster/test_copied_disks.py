@@ -1,7 +1,5 @@
 """A process with the key of a running node is displaced, and joins when that node has ended."""
 
-from __future__ import annotations
-
 import shutil
 import signal
 from collections.abc import Iterator

@@ -1,12 +1,9 @@
 """Messages of `AsyncCluster` with default options between hosts, across partitions, full uplinks and broken paths."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, closing
-from typing import TypeVar
 
 import pytest
 
@@ -14,7 +11,6 @@ from harness.networks.host_network import HostNetwork, needs_hosts
 from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.core import AsyncCluster, BroadcastReceived, BroadcastsLost, DeliveryStalled, Event, MessageReceived
 
-T = TypeVar("T")
 SECRET = "a secret that only the members of these tests have"
 
 pytestmark = [needs_hosts(), pytest.mark.default_timeouts, pytest.mark.timeout(300)]
@@ -40,7 +36,7 @@ class Member:
             else:
                 self._events.append(event)
 
-    def events(self, kind: type[T]) -> list[T]:
+    def events[T](self, kind: type[T]) -> list[T]:
         return [event for event in self._events if isinstance(event, kind)]
 
     def lost(self) -> int:

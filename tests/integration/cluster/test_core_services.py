@@ -3,8 +3,6 @@
 Forced restarts alternate between SIGTERM and SIGKILL. A key is written once per restart, so no later write hides a lost one.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

@@ -3,8 +3,6 @@
 `operate` judges what the clients have seen at the end of its block. `expect_recovery` compares the voters' logs.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Compatibility with nodes of earlier releases, which lack links or admin operations."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import AsyncExitStack

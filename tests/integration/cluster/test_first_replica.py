@@ -1,7 +1,5 @@
 """The first replicas of a cluster whose seed is a DNS name of the ready replicas, with the system's resolver."""
 
-from __future__ import annotations
-
 import socket
 import socketserver
 import struct

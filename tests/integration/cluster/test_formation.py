@@ -1,7 +1,5 @@
 """A cluster that reports itself as formed has agreed on its members, its voters and the list of nodes for clients."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

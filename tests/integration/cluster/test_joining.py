@@ -1,7 +1,5 @@
 """A node that has not joined its cluster serves nobody, finds the cluster quickly, and founds one only if it may."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from contextlib import AbstractAsyncContextManager, AsyncExitStack

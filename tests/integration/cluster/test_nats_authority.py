@@ -1,7 +1,5 @@
 """Admission by authorities applies over NATS as it does with gossip."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path

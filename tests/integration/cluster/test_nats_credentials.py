@@ -1,7 +1,5 @@
 """Authentication of a node to a NATS server by each method, and verification of the server."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json

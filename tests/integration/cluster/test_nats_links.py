@@ -1,7 +1,5 @@
 """The link contract over a real NATS server, with outages and with other clients of that server."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Nodes connected only by a NATS server form a cluster, and each keeps serving during a NATS outage."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, ExitStack, asynccontextmanager

@@ -1,7 +1,5 @@
 """Real nodes complete their census over each kind of link, and then claim new rooms from one member."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from itertools import count

@@ -3,8 +3,6 @@
 Commands run in the pods of the Helm chart, exactly as printed. Clients hold leases, locks and bans meanwhile.
 """
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

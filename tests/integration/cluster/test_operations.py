@@ -3,8 +3,6 @@
 `operate` judges what the clients have seen at the end of its block.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Records of real nodes while the clock of one node jumps."""
 
-from __future__ import annotations
-
 import sys
 import time
 from pathlib import Path

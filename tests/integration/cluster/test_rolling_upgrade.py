@@ -7,8 +7,6 @@
 `make upgrade-test` also runs the longer tests of mixed clusters, tests/soak/test_upgrade_*.py.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import signal

@@ -1,7 +1,5 @@
 """With default settings, no node founds a second cluster, joins that of another user, or loses its vote or ticket."""
 
-from __future__ import annotations
-
 import socket
 import time
 from contextlib import AbstractAsyncContextManager, AsyncExitStack

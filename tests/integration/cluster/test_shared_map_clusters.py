@@ -1,7 +1,5 @@
 """SharedMap with real sockets and default options: its traffic, a partition of 100 members, and a member of release 0.6."""
 
-from __future__ import annotations
-
 import secrets
 import subprocess
 import time

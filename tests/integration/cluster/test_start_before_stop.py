@@ -1,7 +1,5 @@
 """A node's new process, with the old one's invitation and an empty state directory, starts before the old one is stopped."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from contextlib import AsyncExitStack, ExitStack

@@ -1,7 +1,5 @@
 """Tickets of running nodes expire or lose their key during a call, and the operator follows the advice."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import secrets

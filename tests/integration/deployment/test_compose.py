@@ -3,8 +3,6 @@
 tests/test_containers.py runs the file under Docker's Compose.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import time

@@ -1,7 +1,5 @@
 """deploy/Containerfile without a slow image build: its installed packages and its start command."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

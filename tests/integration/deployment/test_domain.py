@@ -1,7 +1,5 @@
 """`palaver serve --domain` as a process, with certificate files and free ports. test_one_server.py has the service."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

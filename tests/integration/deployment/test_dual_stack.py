@@ -1,7 +1,5 @@
 """Binding `::` listens on all IPv4 and IPv6 interfaces, for each port of a node."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import time

@@ -3,8 +3,6 @@
 What checks schemas takes seconds to import. Tests do that themselves, for every process of a run reads this file.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -3,8 +3,6 @@
 tests/test_containers.py runs the chart's containers from the real image.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor

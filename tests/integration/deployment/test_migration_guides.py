@@ -1,7 +1,5 @@
 """The programs of the migration guides for LiveKit and mediasoup run as printed."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from pathlib import Path

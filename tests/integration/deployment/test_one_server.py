@@ -1,7 +1,5 @@
 """The service of docs/one-server.md under real systemd, without a browser. CI follows that page in a test of tests/browser."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from contextlib import closing

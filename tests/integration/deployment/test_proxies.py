@@ -1,7 +1,5 @@
 """The configurations of deploy/proxies/ in real proxies, in front of two nodes of a cluster."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import shutil

@@ -3,8 +3,6 @@
 These tests wait for the real timeouts of the proxies, so each test runs all installed proxies at the same time.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 import shutil
@@ -15,7 +13,6 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import AsyncExitStack, ExitStack, contextmanager
 from itertools import count
 from pathlib import Path
-from typing import TypeVar
 
 import aiohttp
 import pytest
@@ -48,7 +45,6 @@ from palaver.server import ANY_ROOM, make_token
 
 pytestmark = pytest.mark.usefixtures("programs")
 
-T = TypeVar("T")
 
 HANG_SECONDS = 25
 """Time after which an unanswered request counts as stuck at a frozen node, in seconds. nginx's read timeout is 30 s."""
@@ -100,7 +96,7 @@ def livekit_token(identity: str, room: str) -> str:
     return api.AccessToken(KEY_ID, SECRET).with_identity(identity).with_grants(grants).to_jwt()
 
 
-async def retry_if_refused(attempt: Callable[[], Awaitable[T]], what: str) -> T:
+async def retry_if_refused[T](attempt: Callable[[], Awaitable[T]], what: str) -> T:
     """Repeat a request while the proxy refuses it, as after a health check that was slow on a busy machine."""
     try:
         async with asyncio.timeout(HANG_SECONDS):

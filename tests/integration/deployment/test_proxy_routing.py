@@ -1,7 +1,5 @@
 """Choice of a node by the real proxies with the files of deploy/proxies/, in front of three servers that tell their address."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from collections import Counter

@@ -1,7 +1,5 @@
 """Nodes behind NAT that learn their public addresses from coturn, with clients outside."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """URLs that a node gives to outsiders follow gateway.url and the headers of proxies."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

@@ -1,7 +1,5 @@
 """Replicas with the one environment of docs/deploying.md form a cluster by a shared secret and a DNS name."""
 
-from __future__ import annotations
-
 import re
 import secrets
 import shutil

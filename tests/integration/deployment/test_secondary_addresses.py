@@ -5,8 +5,6 @@
 The client knows only UDP, and ICE ignores answers from an address that was not asked (RFC 8445 § 7.3).
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import AsyncIterator, Iterator
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager

@@ -1,7 +1,5 @@
 """The units of deploy/systemd/: systemd's checks, and a node that is started as the units specify."""
 
-from __future__ import annotations
-
 import shutil
 import signal
 import socket

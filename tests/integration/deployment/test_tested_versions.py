@@ -1,7 +1,5 @@
 """The versions that docs/deploying.md lists as tested match the installed programs."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Containers with several web server workers each, by the recipe of docs/web-servers.md, behind a load balancer."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """LiveKit's SDK, an encoder, a player and the manual's example in a room with an audience."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

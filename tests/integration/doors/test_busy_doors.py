@@ -1,7 +1,5 @@
 """A busy node refuses the clients of other protocols in the way that they retry, and keeps their running calls."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import AsyncIterator

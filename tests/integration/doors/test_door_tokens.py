@@ -1,7 +1,5 @@
 """Tokens appear neither in the responses of the doors nor in the log."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Any bytes at any entrance are accepted, or refused with a documented answer, and never disturb another client."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging

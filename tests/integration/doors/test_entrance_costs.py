@@ -1,7 +1,5 @@
 """No input at any entrance, within or beyond the limits, holds up other rooms or makes the node grow much."""
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 from collections.abc import Iterator

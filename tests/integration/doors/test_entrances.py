@@ -1,7 +1,5 @@
 """The promises about rights and limits, at every entrance and for every kind of session."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib

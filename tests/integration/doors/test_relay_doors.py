@@ -1,7 +1,5 @@
 """Doors for PeerJS and y-webrtc at the level of their protocols. tests/browser runs the libraries themselves."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time

@@ -1,7 +1,5 @@
 """WHIP encoders that follow the standards in unusual ways, at the native media engine."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager

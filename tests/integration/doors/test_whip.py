@@ -1,7 +1,5 @@
 """Encoders publish by WHIP and players watch by WHEP, beside clients of the signaling protocol."""
 
-from __future__ import annotations
-
 import base64
 import hmac
 import re

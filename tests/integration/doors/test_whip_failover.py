@@ -1,7 +1,5 @@
 """Sessions of encoders and players belong to their room, and outlive every node but the one with their media."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 from functools import partial

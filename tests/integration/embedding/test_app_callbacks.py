@@ -1,7 +1,5 @@
 """The callbacks `on_join` and `on_event` and the admin API of an embedded node, with real clients."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import sys

@@ -1,7 +1,5 @@
 """The lifespan of an App, and its hook around callbacks."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from contextlib import asynccontextmanager, suppress

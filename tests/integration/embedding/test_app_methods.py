@@ -404,7 +404,7 @@ def test_an_app_refuses_a_name_that_a_cluster_cannot_use(name):
 async def plain(node, caller): ...
 async def untyped(node, caller, params): ...
 async def of_text(node, caller, params: str): ...
-async def of_unknown(node, caller, params: "Later"): ...  # noqa: F821
+async def of_unknown(node, caller, params: Later): ...  # noqa: F821
 async def without_node(caller): ...
 async def caller_first(caller: Caller, params: Note): ...
 async def variadic(*arguments): ...
@@ -440,7 +440,7 @@ def test_a_mistake_in_a_declaration_is_named_at_once(handler, options, cause):
 
 
 async def test_partials_decorated_functions_and_callable_objects_are_handlers():
-    async def store(node, caller, params: "Note", database):
+    async def store(node, caller, params: Note, database):
         return {database: params.text}
 
     @wraps(store)
@@ -452,7 +452,7 @@ async def test_partials_decorated_functions_and_callable_objects_are_handlers():
         return await supplying(*arguments)
 
     class Store:
-        async def __call__(self, node, caller, params: "Note"):
+        async def __call__(self, node, caller, params: Note):
             return await store(node, caller, params, "object")
 
     app = App()

@@ -1,7 +1,5 @@
 """The classroom of the manual under uvicorn and gunicorn. tests/browser/test_classroom.py makes a call through it."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -1,7 +1,5 @@
 """Bans of an embedded node whose settings name no state directory."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

@@ -1,7 +1,5 @@
 """The Django recipe of the manual, under `palaver serve --app` and in uvicorn, with a real PostgreSQL."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import AsyncExitStack, contextmanager
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A node inside a program: its settings, its life cycle, and what it leaves to the program."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import logging

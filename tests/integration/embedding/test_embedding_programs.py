@@ -1,7 +1,5 @@
 """An embedded node in programs that run as processes: a user's pytest, and uvicorn."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

@@ -1,7 +1,5 @@
 """A node does not harm the program that runs it: forked children, and ports that are taken."""
 
-from __future__ import annotations
-
 import asyncio
 import multiprocessing
 import os

@@ -1,7 +1,5 @@
 """Login by cookie through `authenticate`: origins, private data, tokens beside it, renewal and failover."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging

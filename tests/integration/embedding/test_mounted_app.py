@@ -1,7 +1,5 @@
 """A node at the port of a web server: routes, limits, backpressure and the end of the server."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

@@ -1,7 +1,5 @@
 """Tests of one application under each web server and in each framework that docs/web-servers.md names."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

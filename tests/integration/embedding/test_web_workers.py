@@ -1,7 +1,5 @@
 """Nodes that `embed` starts in the workers of uvicorn and gunicorn."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

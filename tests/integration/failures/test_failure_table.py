@@ -1,7 +1,5 @@
 """Every kind of client notices of each failure what harness/histories/failure_table.py says, and the call recovers."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from datetime import UTC, datetime

@@ -3,8 +3,6 @@
 `make soak-histories ARGS=--real` runs the other clusters and faults.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

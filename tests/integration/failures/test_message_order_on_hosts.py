@@ -1,7 +1,5 @@
 """Order of one sender's messages while the room's owner is cut off, with real nodes and both real clients."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import AsyncExitStack

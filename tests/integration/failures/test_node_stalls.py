@@ -1,7 +1,5 @@
 """A node that is delayed by its media node, by its machine or by a reconnect storm."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import math

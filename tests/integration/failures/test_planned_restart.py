@@ -1,7 +1,5 @@
 """A node that stops without a successor delivers its closing events, and keeps the state of its rooms for the next start."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Iterable

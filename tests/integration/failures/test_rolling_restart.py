@@ -3,8 +3,6 @@
 `make rolling-restart` measures the pauses, with all 1,300 clients of `palaver bench mixed`.
 """
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

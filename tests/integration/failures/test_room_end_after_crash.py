@@ -1,7 +1,5 @@
 """Room events of a crashed node that returns after another node has ended its room."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import AbstractAsyncContextManager
 from pathlib import Path

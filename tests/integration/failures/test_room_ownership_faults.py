@@ -1,7 +1,5 @@
 """Joins in a cluster with a partitioned node, a stalled owner or a member without links."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 from collections import Counter

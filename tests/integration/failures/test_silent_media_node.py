@@ -1,7 +1,5 @@
 """Clients whose media node loses its public network get another one. `make bench-networks` measures the pause."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Valid and invalid WebSocket frames over real sockets."""
 
-from __future__ import annotations
-
 import struct
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The gateway with a message handler that raises or keeps messages, and without a handler."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from typing import Any

@@ -1,7 +1,5 @@
 """WebSocket handshakes over real sockets: responses, timeouts and limits."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from pathlib import Path

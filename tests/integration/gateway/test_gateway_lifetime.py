@@ -1,7 +1,5 @@
 """Lifetime of gateway connections: slow readers, idle and authentication timeouts, and shutdown."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import resource

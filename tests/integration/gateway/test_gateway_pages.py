@@ -1,7 +1,5 @@
 """The meeting page and the client's scripts at the gateway's port."""
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 import json

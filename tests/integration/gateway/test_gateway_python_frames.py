@@ -1,7 +1,5 @@
 """The interpreter runs no Python frame for a relayed message, only a few for each turn of the event loop that writes."""
 
-from __future__ import annotations
-
 import sys
 import traceback
 from collections import Counter

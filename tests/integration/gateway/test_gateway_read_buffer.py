@@ -1,7 +1,5 @@
 """Connections share one read buffer without affecting each other."""
 
-from __future__ import annotations
-
 import pytest
 
 from harness.suite.waiting import wait_until

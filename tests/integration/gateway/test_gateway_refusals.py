@@ -1,7 +1,5 @@
 """Refused handshakes: warnings for the operator, and status checks for pages and load balancers."""
 
-from __future__ import annotations
-
 import pytest
 
 from palaver.gateway.connection_table import DRAIN_NOTICE_SECONDS

@@ -1,7 +1,5 @@
 """Order in which a gateway serves a burst of clients after the loss of a member."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import socket

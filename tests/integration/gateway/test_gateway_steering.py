@@ -1,7 +1,5 @@
 """Steering by `?room=`: two gateways in one process pass unread sockets to each other, as workers do."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

@@ -1,7 +1,5 @@
 """TLS handshakes count against the timeout and the limits of half-open sockets."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

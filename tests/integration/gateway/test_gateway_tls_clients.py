@@ -1,7 +1,5 @@
 """Certificates, keys and clients that work with the gateway's TLS, and the advice about those that do not."""
 
-from __future__ import annotations
-
 import asyncio
 import codecs
 import logging

@@ -1,7 +1,5 @@
 """The gateway's native TLS carries any stream intact: split records, large messages, slow readers, pauses and closing."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random
@@ -10,7 +8,7 @@ import ssl
 from collections.abc import AsyncIterator, Callable
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 import trustme
@@ -27,7 +25,6 @@ from unit.gateway.raw_websocket import BINARY, CLOSE, RawWebSocket, Recorder, as
 
 pytestmark = pytest.mark.uvloop
 
-T = TypeVar("T")
 VERSIONS = pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3], ids=["1.2", "1.3"])
 
 
@@ -69,7 +66,7 @@ class RecordClient:
     async def send(self, *records: bytes) -> None:
         await self.send_raw(self.encrypt(*records))
 
-    async def complete(self, operation: Callable[[], T]) -> T:
+    async def complete[T](self, operation: Callable[[], T]) -> T:
         """Exchange data with the gateway until an operation of `tls` succeeds."""
         while True:
             try:

@@ -1,7 +1,5 @@
 """Sockets that fail when the gateway writes to them, in the loop turn in which it writes to others too."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """Messages that no honest client sends, over real sockets: each is refused by name, and nothing has changed."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """Clients with an RSA certificate in both DTLS roles, at the native media engine."""
 
-from __future__ import annotations
-
 import re
 from typing import Literal
 

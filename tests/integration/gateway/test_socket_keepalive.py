@@ -1,7 +1,5 @@
 """Keepalive notifications to quiet sockets, which save clients their extra heartbeats."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import weakref

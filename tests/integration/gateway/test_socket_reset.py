@@ -1,7 +1,5 @@
 """A client that offers `palaver.reset` resumes on its open socket where other clients are closed with 4010."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import signal

@@ -1,7 +1,5 @@
 """The native transport of client sockets, whose poller reports each event only once."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import socket

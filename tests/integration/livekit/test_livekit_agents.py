@@ -1,7 +1,5 @@
 """Agent workers made with LiveKit's Agents SDK run the jobs of rooms, unchanged."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -1,7 +1,5 @@
 """A call of LiveKit's server APIs has the rights of its token's holder, at the node that owns the room."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager

@@ -1,7 +1,5 @@
 """Data of LiveKit's Python SDK arrives unchanged, in order and once, also for newcomers and across a resume."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

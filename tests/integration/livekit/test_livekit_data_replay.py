@@ -4,8 +4,6 @@ These SDKs use two peer connections, and send and receive data on the publisher'
 repeat their packets after `last_message_seq`. They drop received packets whose sequence number they have seen.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Data tracks of LiveKit clients reach their subscribers unchanged, and only those who may receive them."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The record button of a LiveKit application gives an MP4 file of the room, through LiveKit's released SDKs."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """The webhook of an egress learns of the end although the room has changed its owner."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

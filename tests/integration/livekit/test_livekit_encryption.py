@@ -1,7 +1,5 @@
 """End-to-end encrypted tracks of LiveKit clients pass through the node, and only clients with the key play them."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Programs with LiveKit's Go SDK publish and receive tracks, with two peer connections (the default) or one."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack

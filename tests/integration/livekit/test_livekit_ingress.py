@@ -1,7 +1,5 @@
 """An application creates an ingress with LiveKit's SDK, and a WHIP encoder publishes with its URL and stream key."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Life cycle of jobs with LiveKit's worker protocol. The tests write the messages of workers and of their processes."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections.abc import AsyncIterator

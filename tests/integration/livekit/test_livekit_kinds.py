@@ -1,7 +1,5 @@
 """Kinds of participants in LiveKit's rooms: how they are described, and which of them count."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """A LiveKit client receives a meeting of 100. Beyond a limit it gets audio first, and is told what it misses."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterable
 from functools import partial

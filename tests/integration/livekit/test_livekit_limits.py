@@ -1,7 +1,5 @@
 """Sizes and texts that LiveKit's server accepts, beyond the rules for Palaver's own messages."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

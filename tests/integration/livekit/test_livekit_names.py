@@ -1,7 +1,5 @@
 """Room names and identities of 256 bytes in any Unicode form stay unchanged wherever they go, and Palaver's own stay strict."""
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 from typing import Any

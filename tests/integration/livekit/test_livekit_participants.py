@@ -1,7 +1,5 @@
 """What LiveKit clients learn of the room and of each other, and the parameters with which they join."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import socket

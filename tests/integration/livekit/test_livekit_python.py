@@ -1,7 +1,5 @@
 """Applications with LiveKit's Python SDK, which is also that of its agents, join rooms unchanged."""
 
-from __future__ import annotations
-
 import sys
 
 import pytest

@@ -1,7 +1,5 @@
 """The kind of a node's recorder, by which applications such as OpenVidu Meet tell the recorder from people."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from aiohttp import web

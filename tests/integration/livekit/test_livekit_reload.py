@@ -1,7 +1,5 @@
 """A LiveKit client that joins again with a new token, as after a reload, keeps its promotion and its admission."""
 
-from __future__ import annotations
-
 from harness.livekit.raw_client import joined, receive, send
 from harness.processes.node import running_node
 from harness.suite.waiting import wait_until

@@ -1,7 +1,5 @@
 """State of a LiveKit client outlasts a resume, also if the client does not repeat its requests."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """LiveKit clients and WHEP players get what their grants allow, learn of every refusal, and enter rooms of any size."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging

@@ -1,7 +1,5 @@
 """When the rooms of LiveKit's clients and server API open and close."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import aiohttp

@@ -1,7 +1,5 @@
 """Lists of rooms in a cluster: what they move between nodes, and that they are complete or fail."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 from collections import Counter

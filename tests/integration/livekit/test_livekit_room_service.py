@@ -1,7 +1,5 @@
 """Invalid and unauthorized requests to LiveKit's server APIs get errors in Twirp's form."""
 
-from __future__ import annotations
-
 import io
 import json
 from collections.abc import AsyncIterator

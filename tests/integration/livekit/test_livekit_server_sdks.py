@@ -1,7 +1,5 @@
 """Applications that manage rooms with LiveKit's SDKs for servers work unchanged, at any node of a cluster."""
 
-from __future__ import annotations
-
 import asyncio
 
 from harness.livekit.server_api import two_nodes

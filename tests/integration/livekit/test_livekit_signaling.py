@@ -1,7 +1,5 @@
 """LiveKit's signaling without an SDK: refusals, unusual clients, and limits."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Tracks of LiveKit clients keep their codecs and properties. The orders of messages are those of the SDKs for phones."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import AsyncIterator

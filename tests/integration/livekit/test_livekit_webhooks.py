@@ -1,7 +1,5 @@
 """Applications that receive webhooks with LiveKit's SDKs accept those of a node."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 from contextlib import AsyncExitStack

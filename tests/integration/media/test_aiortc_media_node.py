@@ -1,7 +1,5 @@
 """Behaviour specific to the aiortc media node, which transcodes and closes connections slowly."""
 
-from __future__ import annotations
-
 import asyncio
 
 from aiortc import RTCRtpReceiver, RTCSessionDescription

@@ -1,7 +1,5 @@
 """Senders that change their SSRC or lose packets for good, with node processes and decoded frames."""
 
-from __future__ import annotations
-
 import asyncio
 import struct
 import time

@@ -1,7 +1,5 @@
 """Offers with hundreds of sections: their limits, their answers, and their effect on other rooms."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import re

@@ -1,7 +1,5 @@
 """Changes that JSEP allows in a later offer, at the native media engine."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Rooms whose media use several node processes, with our Python client, LiveKit's SDK, WHIP, WHEP and a recorder."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time

@@ -1,7 +1,5 @@
 """Peer connections of palaver.rtc on loopback: candidate gathering, and closing at any moment."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 

@@ -1,7 +1,5 @@
 """Calls after invalid input from a client or a crash of the native media engine."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 

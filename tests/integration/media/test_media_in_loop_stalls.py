@@ -1,7 +1,5 @@
 """Sound continues, over the same media connections, while the event loop of a node process is blocked."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 from collections.abc import AsyncIterator

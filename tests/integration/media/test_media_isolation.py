@@ -1,7 +1,5 @@
 """One client's messages or connections do not harm the other clients of a media node."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -1,7 +1,5 @@
 """Real peer connections on loopback, driven through the MediaNode port, with each engine, locally and over a link."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 

@@ -1,7 +1,5 @@
 """SDP offers with unsupported parts: the media node accepts the supported ones."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -3,8 +3,6 @@
 `rust/sfu/tests/integration/pipes.rs` covers bad networks.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

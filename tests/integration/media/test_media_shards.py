@@ -3,8 +3,6 @@
 `rust/sfu/tests/integration/shards.rs` covers layers, cached frames and key frame requests between shards.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

@@ -1,7 +1,5 @@
 """Placement of rooms by region, zone and limits, with real processes and their settings."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import AsyncExitStack
 from pathlib import Path

@@ -3,8 +3,6 @@
 unit/cluster/rooms/test_remote_media_node.py checks the failover time on a simulated clock, and `make bench-media` measures it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -3,8 +3,6 @@
 `make bench-networks` measures how long the video freezes.
 """
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A client that receives media by answering offers of the media node over its WebSocket."""
 
-from __future__ import annotations
-
 from aiortc import RTCPeerConnection, RTCSessionDescription
 
 from harness.clients.barrier import catch_up

@@ -1,7 +1,5 @@
 """Checks that a shaped link has the delay, loss and rate that a test sets, because the network tests rely on that."""
 
-from __future__ import annotations
-
 import socket
 import time
 from collections.abc import Iterator

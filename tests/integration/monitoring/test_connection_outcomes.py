@@ -1,7 +1,5 @@
 """Real clients whose media connect or fail, and what the node, its operator and the clients learn about that."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import re

@@ -1,7 +1,5 @@
 """Health issues of a node: each is provoked, and appears in the admin API, the doctor, metrics, alerts and the log."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import os

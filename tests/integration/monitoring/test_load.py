@@ -1,7 +1,5 @@
 """Load of real nodes, as metrics and other nodes show it."""
 
-from __future__ import annotations
-
 import signal
 import threading
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Metrics of a node: stable names, and all series that the dashboard and the alerts of deploy/ query."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Metrics and admin API for anonymous participants, data connections, and the clients of PeerJS and y-webrtc."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from contextlib import AsyncExitStack

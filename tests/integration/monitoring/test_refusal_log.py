@@ -1,7 +1,5 @@
 """The list of refused clients in the admin API."""
 
-from __future__ import annotations
-
 import time
 from typing import Any
 from unittest.mock import ANY

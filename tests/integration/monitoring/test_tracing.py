@@ -1,7 +1,5 @@
 """A node that sends its spans to a collector: a real OTLP/HTTP receiver on loopback."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import AsyncIterator

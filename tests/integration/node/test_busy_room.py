@@ -1,7 +1,5 @@
 """Clients with real sockets in a room that has used up its share of each turn."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 

@@ -1,7 +1,5 @@
 """Routine requests wait for the common tick of a node with many clients, nothing else waits, and an idle node ticks slowly."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time

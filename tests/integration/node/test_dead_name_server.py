@@ -1,7 +1,5 @@
 """A name server that does not answer delays neither startup nor shutdown."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

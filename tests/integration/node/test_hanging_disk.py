@@ -1,7 +1,5 @@
 """Disks that never answer, under real processes: calls go on, everything else ends in time, and the message has the path."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """Costs of joins at a real node: no database query, and no memory that only the garbage collector could free."""
 
-from __future__ import annotations
-
 import gc
 import weakref
 from contextlib import AsyncExitStack

@@ -1,7 +1,5 @@
 """Child processes that are killed before they get their input. Unlike asyncio, uvloop raises at a write to their pipe."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import closing
 

@@ -1,7 +1,5 @@
 """A node that runs out of file descriptors delays new clients, keeps its calls and reports the cause."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import resource

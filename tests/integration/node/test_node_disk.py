@@ -1,7 +1,5 @@
 """Disk failures under a real process: failed writes are not acknowledged, calls continue, and readiness names the cause."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """Draining a node: effects on load balancers, new clients and connected clients, and undraining."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Errors of single parts, and cancellations, while a node starts, runs and closes."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """A node with a stalled event loop temporarily refuses statistics requests, and no others."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 

@@ -1,7 +1,5 @@
 """A client written from docs/protocol.md alone, with nothing of ours but the token: it joins, relays, breaks and resumes."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import re

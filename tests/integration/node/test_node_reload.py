@@ -1,7 +1,5 @@
 """A reload takes all of the new settings, or none of them."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Duration of a shutdown with unresponsive clients, measured on a simulated clock."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

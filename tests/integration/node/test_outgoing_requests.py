@@ -1,7 +1,5 @@
 """Outgoing requests of nodes, commands and clients, with a real proxy, credentials in URLs and a private authority."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json

@@ -1,7 +1,5 @@
 """The admin API moves participants to other rooms and changes their subscriptions, and our Python client follows."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from typing import Any

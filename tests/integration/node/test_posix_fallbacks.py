@@ -1,7 +1,5 @@
 """The native core and a node without the calls that only Linux has. Other tests run again with the fallbacks selected."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

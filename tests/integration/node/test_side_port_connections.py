@@ -1,7 +1,5 @@
 """Idle connections to the side port time out and do not block other clients."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """The side port: TLS, WebSocket upgrades, and the gateway URL that the meeting page gets."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Libraries in the processes of a node that only signals."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import sys

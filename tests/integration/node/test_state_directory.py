@@ -1,7 +1,5 @@
 """Locking, lost votes and file ownership in the state directory of `palaver serve`."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

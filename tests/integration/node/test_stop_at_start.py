@@ -1,7 +1,5 @@
 """A node that gets a stop signal during startup exits with 0, also as the first process of a container."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

@@ -1,7 +1,5 @@
 """The file of a voter on real file systems: its syncs, its reserved space, and files that change under it."""
 
-from __future__ import annotations
-
 import errno
 import random
 import shutil

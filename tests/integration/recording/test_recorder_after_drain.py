@@ -1,7 +1,5 @@
 """A node's recorder depends on no TLS certificate while its node lives, and a stop is final."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

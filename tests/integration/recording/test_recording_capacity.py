@@ -1,7 +1,5 @@
 """A node without capacity refuses new recordings at every entrance, and an accepted recording waits."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import av

@@ -1,7 +1,5 @@
 """Downloads of finished recordings, by the moderators in their room at the gateway's port and by the admin API."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """Moderators, the admin API, events and `palaver doctor` learn when published media do not reach a recording."""
 
-from __future__ import annotations
-
 import signal
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A recording behind NAT, through a rolling restart of three nodes with separate disks, into a store that is down at first."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Uploads of recordings to a real S3 server, from the settings and from LiveKit's egress request."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import io

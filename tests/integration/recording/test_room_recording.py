@@ -1,7 +1,5 @@
 """Recordings of real calls with both engines, without transcoding, read back from their files."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """Requests to stores that refuse or fail, through proxies and with private certificate authorities."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import ssl

@@ -1,7 +1,5 @@
 """The route /ice-servers, and the limits of anonymous clients at the built-in TURN server."""
 
-from __future__ import annotations
-
 import json
 from contextlib import AsyncExitStack
 

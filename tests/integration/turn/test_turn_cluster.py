@@ -1,7 +1,5 @@
 """The built-in TURN servers of several processes: nodes of a cluster, and workers."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import AsyncExitStack
 from urllib.parse import urlsplit

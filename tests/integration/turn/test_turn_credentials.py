@@ -1,7 +1,5 @@
 """The TURN credentials that clients are handed, shown to a real coturn with `use-auth-secret`."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import time

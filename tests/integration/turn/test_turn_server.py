@@ -1,7 +1,5 @@
 """The built-in STUN and TURN server of a single node: what clients are offered, who may allocate, and what operators see."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import socket

@@ -1,7 +1,5 @@
 """Revocations of TURN credentials, and other ended records, between this release and the nodes and files of the last release."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 

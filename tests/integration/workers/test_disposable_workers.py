@@ -1,7 +1,5 @@
 """Clusters of real worker processes that are killed and replaced, with the default timeouts."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 import sys

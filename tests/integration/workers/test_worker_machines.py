@@ -1,7 +1,5 @@
 """The promises of a cluster between two machines with two workers each, by gossip and over NATS."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

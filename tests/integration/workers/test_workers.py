@@ -1,7 +1,5 @@
 """`palaver serve --workers`: one port, several nodes, and any of them reaches every room."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os
@@ -184,7 +182,7 @@ async def test_killed_and_frozen_workers_lose_no_seat_and_no_message_of_busy_roo
                 """Send ten messages in each room, and signal the first room's owner meanwhile."""
                 await wait_until(lambda: all("successor" in ask(node.http, f"/v1/rooms/{room}").json for room in rooms))
                 owner = workers[homes(node, rooms[:1])[rooms[0]]]["pid"]
-                goal, talks = sent[rooms[0]] + 3, asyncio.gather(*map(talk, rooms, clients[1::2]))
+                goal, talks = sent[rooms[0]] + 3, asyncio.gather(*map(talk, rooms, clients[1::2], strict=False))
                 while sent[rooms[0]] < goal and not talks.done():
                     await asyncio.sleep(0)
                 os.kill(owner, signal_number)

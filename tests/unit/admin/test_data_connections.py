@@ -1,7 +1,5 @@
 """Peer-to-peer connections with data channels, as clients report them and operators see them."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The cluster-wide event feed while nodes leave and rejoin."""
 
-from __future__ import annotations
-
 import asyncio
 
 from harness.simulation import skipping_event_loop

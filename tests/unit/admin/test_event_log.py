@@ -1,7 +1,5 @@
 """Cursor-based reading of the event log: each event once, and a notice when events were missed."""
 
-from __future__ import annotations
-
 import random
 
 import msgspec

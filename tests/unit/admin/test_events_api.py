@@ -1,7 +1,5 @@
 """Room history in the admin API, merged from all nodes that store a part of it."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import NamedTuple
 

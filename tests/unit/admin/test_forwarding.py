@@ -1,7 +1,5 @@
 """Merged lists of a cluster, and forwarded responses above the size limit of a link."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

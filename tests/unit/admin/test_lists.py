@@ -1,7 +1,5 @@
 """Paged lists of the admin API: completeness, order, search and cost per page."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from typing import Any, get_args

@@ -1,7 +1,5 @@
 """Pages of the list of PeerJS and y-webrtc clients: their cost, and their merge across nodes."""
 
-from __future__ import annotations
-
 from typing import Any
 from unittest.mock import Mock
 

@@ -1,7 +1,5 @@
 """JSON Web Key Sets: which keys are taken (RFC 7517), and what a token signed with one may do."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json

@@ -1,7 +1,5 @@
 """Tolerated token wrappings, and error messages for common mistakes in minting tokens."""
 
-from __future__ import annotations
-
 import base64
 import json
 

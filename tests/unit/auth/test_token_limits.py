@@ -1,7 +1,5 @@
 """Tokens from other libraries: a node refuses a limit that would limit nothing, but not the defaults of LiveKit's SDKs."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Claims of third-party tokens: malformed descriptive claims are ignored, malformed restrictive claims refuse the token."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

@@ -1,7 +1,5 @@
 """Statistics of token refusals, which name the main cause when most tokens are refused."""
 
-from __future__ import annotations
-
 import pytest
 
 from harness.simulation.clock import Clock

@@ -1,7 +1,5 @@
 """The Tokens group: what a token may be, and what is refused (protocol § 4, RFC 8725)."""
 
-from __future__ import annotations
-
 import hmac
 import json
 from typing import Any

@@ -1,7 +1,5 @@
 """Classes of the design that need internal parts tell a program what to use instead."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

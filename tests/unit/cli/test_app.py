@@ -1,7 +1,5 @@
 """Every command explains itself, and every error that palaver raises on purpose ends in one sentence."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import tomllib

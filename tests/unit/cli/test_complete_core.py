@@ -1,7 +1,5 @@
 """Rebuild of a partial native core for commands that need all of it."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

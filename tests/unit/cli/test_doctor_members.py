@@ -1,7 +1,5 @@
 """Queries of `palaver doctor` to the other members of a cluster."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from palaver.cli.doctor.members import _query_members, check_size

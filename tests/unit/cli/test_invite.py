@@ -1,7 +1,5 @@
 """The link that `palaver invite` prints leads to where people open the page, not to where the command reaches the node."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Repeatedly refreshed views on a terminal without cursor control."""
 
-from __future__ import annotations
-
 import os
 import pty
 import subprocess

@@ -1,7 +1,5 @@
 """Errors of commands that find no local node."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

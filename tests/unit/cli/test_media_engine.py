@@ -1,7 +1,5 @@
 """Background build of a missing media engine, and the estimate of its remaining time."""
 
-from __future__ import annotations
-
 import sys
 
 import pytest

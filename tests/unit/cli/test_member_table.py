@@ -1,7 +1,5 @@
 """The member table on terminals of different sizes."""
 
-from __future__ import annotations
-
 import io
 from typing import Any
 

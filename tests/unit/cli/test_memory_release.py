@@ -1,7 +1,5 @@
 """Memory that a node no longer needs goes back to the system."""
 
-from __future__ import annotations
-
 import gc
 import os
 import platform

@@ -1,7 +1,5 @@
 """The room table with long, wide and unprintable names."""
 
-from __future__ import annotations
-
 import io
 from typing import Any
 

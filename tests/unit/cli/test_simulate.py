@@ -1,7 +1,5 @@
 """`palaver simulate` as people call it."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

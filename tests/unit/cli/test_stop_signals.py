@@ -1,7 +1,5 @@
 """Shutdown urgency derived from the received signals."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Iterator
 

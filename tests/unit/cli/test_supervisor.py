@@ -1,7 +1,5 @@
 """The supervisor of workers, with scripts for nodes."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

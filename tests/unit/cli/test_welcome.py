@@ -1,7 +1,5 @@
 """Join links and hints that `palaver dev` prints."""
 
-from __future__ import annotations
-
 import sys
 import time
 from pathlib import Path

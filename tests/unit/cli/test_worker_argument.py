@@ -1,7 +1,5 @@
 """Value of --worker, which a running supervisor may pass to a worker of another release after its files were replaced."""
 
-from __future__ import annotations
-
 import pytest
 
 from palaver.cli.workers import parse_worker

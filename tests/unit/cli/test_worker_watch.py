@@ -1,7 +1,5 @@
 """Detection of a worker with a stalled event loop."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 

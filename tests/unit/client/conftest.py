@@ -1,7 +1,5 @@
 """A node that does as the test says, over a real WebSocket on loopback."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import AsyncIterator, Callable

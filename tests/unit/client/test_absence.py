@@ -8,8 +8,6 @@
 | `wall`, `monotonic` | the clocks jump by so many seconds; `isSocketDead` if no heartbeat is answered afterwards |
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A mixer leaves its node enough of their common CPU quota."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -13,8 +13,6 @@
 | `pass`, `sleep` | milliseconds pass, with or without timers |
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from functools import partial

@@ -1,7 +1,5 @@
 """Recorded media files, read back as a player would."""
 
-from __future__ import annotations
-
 import os
 from array import array
 from collections import deque

@@ -1,7 +1,5 @@
 """Detection of published media that do not reach a recorder, and the periods that a recording covers."""
 
-from __future__ import annotations
-
 import pytest
 
 from palaver.recording.media_watch import LiveTrack, MediaWatch

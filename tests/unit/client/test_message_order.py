@@ -1,7 +1,5 @@
 """Limits of the repetition of lost messages, and of the detection of late ones. `message-order.test.mjs` has the same cases."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

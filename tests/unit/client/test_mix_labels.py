@@ -1,7 +1,5 @@
 """The tiles of a mix show names as they were typed, in any script for which the system has a font."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

@@ -1,7 +1,5 @@
 """The files of a recording become one file that shows and sounds like the call."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

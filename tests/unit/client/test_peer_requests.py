@@ -1,7 +1,5 @@
 """Requests between participants: matching of answers, failures and the concurrency limit."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Any

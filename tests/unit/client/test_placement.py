@@ -1,7 +1,5 @@
 """Placement of the Python client's subscriptions on its connections."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 

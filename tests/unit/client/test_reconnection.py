@@ -7,8 +7,6 @@ the node does `then`. `tells` is what the client tells after its first join; whe
 code or reason. With `wait`, the client joins with that option.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import AsyncIterator, Callable, Iterator

@@ -1,7 +1,5 @@
 """Reconnection after a lost socket: order of nodes, staggered attempts and backoff."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

@@ -1,7 +1,5 @@
 """Recordings whose audio and video start at different times."""
 
-from __future__ import annotations
-
 from fractions import Fraction
 from pathlib import Path
 

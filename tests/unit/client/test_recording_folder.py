@@ -1,7 +1,5 @@
 """The permissions of a recording's folder, and its index if two recorders share it during a takeover."""
 
-from __future__ import annotations
-
 import os
 from functools import partial
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Room changes that both clients take from the reply to their own request, which causes no event."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

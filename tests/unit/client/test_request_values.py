@@ -1,7 +1,5 @@
 """Values that the client refuses to send, and those that it sends. `request-values.test.mjs` has the cases of JavaScript."""
 
-from __future__ import annotations
-
 import enum
 import math
 import re

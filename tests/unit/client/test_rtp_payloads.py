@@ -1,7 +1,5 @@
 """A recorder assembles VP9 and AV1 frames from RTP payloads."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 import pytest

@@ -1,7 +1,5 @@
 """Times at which the Python client dials while a node may have its seat, on a simulated clock, as in busy-node.test.mjs."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import random

@@ -1,7 +1,5 @@
 """A client keeps the socket of a silent node until another socket has the session. busy-node.test.mjs has the browser's cases."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field

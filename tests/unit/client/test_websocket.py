@@ -1,7 +1,5 @@
 """Opening of the client's WebSocket, and the error messages if that fails."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import socket

@@ -1,7 +1,5 @@
 """TLS of the client's WebSocket: the trusted authorities, and handshakes that fail."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import ssl

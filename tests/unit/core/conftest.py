@@ -1,18 +1,15 @@
 """Cluster nodes on real sockets of the loopback. Each wait has a deadline, and nothing sleeps."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterator
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 
 from harness.suite.waiting import is_readable, poll_until
 from palaver.core import BroadcastReceived, ClusterDriver, Event, KeyManager, MessageReceived
 
-T = TypeVar("T")
 CLUSTER = f"test-{os.getpid()}"
 """Name of this process's clusters. A member in another process may still send to a port that a new member gets."""
 
@@ -48,7 +45,7 @@ class Node:
         self.await_(come)
         return come()[0]
 
-    def events(self, kind: type[T]) -> list[T]:
+    def events[T](self, kind: type[T]) -> list[T]:
         """Drain the driver, and return all its events of a kind so far."""
         self.told += self.driver.drain()
         return [event for event in self.told if isinstance(event, kind)]

@@ -1,7 +1,5 @@
 """Tickets and bans, as an authority signs them."""
 
-from __future__ import annotations
-
 import pytest
 
 from palaver.core import ArgumentError, KeyManager, node_id_of, sign_ban, sign_ticket

@@ -1,7 +1,5 @@
 """AsyncCluster on loopback."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 import socket
@@ -10,7 +8,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 
@@ -33,7 +31,6 @@ from palaver.core import (
     async_cluster,
 )
 
-T = TypeVar("T")
 Join = Callable[..., Awaitable[AsyncCluster]]
 LARGEST = bytes(64 << 10)
 SECRET = secrets.token_hex(16)
@@ -64,7 +61,7 @@ def silent_seed() -> Iterator[str]:
         yield f"127.0.0.1:{silent.getsockname()[1]}"
 
 
-async def read(member: AsyncCluster, kind: type[T], count: int = 1) -> list[T]:
+async def read[T](member: AsyncCluster, kind: type[T], count: int = 1) -> list[T]:
     """Return the next `count` events of a kind, and skip all others."""
     events: list[T] = []
     while len(events) < count:

@@ -1,7 +1,5 @@
 """BlockingCluster on loopback. test_host_process.py has forks, signals and exits."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import secrets
@@ -11,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
 from queue import SimpleQueue
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 
@@ -28,7 +26,6 @@ from palaver.core import (
     StoppedError,
 )
 
-T = TypeVar("T")
 Join = Callable[..., BlockingCluster]
 SECRET = secrets.token_hex(32)
 
@@ -46,7 +43,7 @@ def join() -> Iterator[Join]:
         yield start
 
 
-def read(events: SimpleQueue[Event], kind: type[T]) -> T:
+def read[T](events: SimpleQueue[Event], kind: type[T]) -> T:
     """Return the next event of a kind, and skip all others."""
     while not isinstance(event := events.get(timeout=TIMEOUT_SECONDS), kind):
         pass

@@ -1,7 +1,5 @@
 """The programs and examples of docs/building-blocks.md run as printed."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

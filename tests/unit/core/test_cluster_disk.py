@@ -1,7 +1,5 @@
 """A cluster node on a failing disk: it reports the failure once, and stops only if continuing is unsafe."""
 
-from __future__ import annotations
-
 import pytest
 
 from harness.processes.failing_disk import FailingDisk

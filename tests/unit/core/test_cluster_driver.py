@@ -1,7 +1,5 @@
 """ClusterDriver on real sockets of the loopback."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import socket

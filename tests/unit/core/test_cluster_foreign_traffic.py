@@ -1,7 +1,5 @@
 """Invalid datagrams and duplicate node keys at the port of a cluster node."""
 
-from __future__ import annotations
-
 import random
 import socket
 from collections.abc import Iterator

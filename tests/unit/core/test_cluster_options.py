@@ -1,7 +1,5 @@
 """Options of the cluster classes have types, and those that would have no effect are refused."""
 
-from __future__ import annotations
-
 import inspect
 import math
 import re

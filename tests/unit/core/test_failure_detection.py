@@ -1,7 +1,5 @@
 """Failure detection of real drivers when no quorum is left, and beside a member in a crash loop."""
 
-from __future__ import annotations
-
 import pytest
 
 from palaver.core import Joined, PartitionSuspected, ViewChanged

@@ -1,7 +1,5 @@
 """Drivers, logs and stores in a program that forks: children keep nothing in use, and cannot disturb the parent."""
 
-from __future__ import annotations
-
 import multiprocessing
 import os
 import signal

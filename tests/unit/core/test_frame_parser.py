@@ -1,7 +1,5 @@
 """FrameParser: what Python gets of the rules that rust/signaling/src/frame_parser.rs has, with tests."""
 
-from __future__ import annotations
-
 import pytest
 
 from palaver.core import FrameError, MessageSizeError

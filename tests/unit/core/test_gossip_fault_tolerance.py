@@ -3,8 +3,6 @@
 A member that went more than once is damped: it counts as out of reach until it has been quiet for a minute.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

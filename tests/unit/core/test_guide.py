@@ -1,7 +1,5 @@
 """The programs and examples of docs/core.md run as printed. tests/integration/cluster/test_core_services.py has the services."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 import signal

@@ -1,7 +1,5 @@
 """Cluster members follow their process through forks, signals and its exit. Each program joins a member of the test."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 import textwrap

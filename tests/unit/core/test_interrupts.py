@@ -1,7 +1,5 @@
 """Ctrl-C interrupts each call of the core that waits. Without the signal, the calls would outlast the test."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

@@ -1,7 +1,5 @@
 """Joins through port mappings that lack a protocol, and with wrong settings, on real sockets."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from contextlib import AsyncExitStack, asynccontextmanager, closing, suppress

@@ -1,7 +1,5 @@
 """No iterator or wait of the asynchronous API keeps other tasks from running, although its next item is always ready."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Broadcasts, messages and requests between drivers on loopback: delivery, order, back-pressure and flushes."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import socket

@@ -1,7 +1,5 @@
 """`membership` and `metrics` of a ProductionNode as a table, a tracker and dicts, and views that nodes exchange as messages."""
 
-from __future__ import annotations
-
 import copy
 import dataclasses
 import json

@@ -1,7 +1,5 @@
 """Every class of `palaver.core` is either a value that survives `pickle` and `copy`, or refuses with a reason."""
 
-from __future__ import annotations
-
 import copy
 import dataclasses
 import pickle

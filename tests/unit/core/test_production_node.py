@@ -1,7 +1,5 @@
 """ProductionNode: the engine in one process, by hand and in virtual time."""
 
-from __future__ import annotations
-
 import os
 
 import pytest

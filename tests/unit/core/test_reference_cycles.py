@@ -1,7 +1,5 @@
 """The garbage collector frees reference cycles that run through native objects."""
 
-from __future__ import annotations
-
 import gc
 import time
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The keys of a member, and its departure when its program hangs."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import threading

@@ -1,7 +1,5 @@
 """SharedMap on loopback. rust/lab/sim/tests/integration/shared_map.rs has the faults of networks and clocks."""
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import subprocess

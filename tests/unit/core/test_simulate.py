@@ -1,7 +1,5 @@
 """simulate: a history in virtual time, from Python."""
 
-from __future__ import annotations
-
 import tomllib
 from pathlib import Path
 

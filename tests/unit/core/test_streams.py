@@ -1,7 +1,5 @@
 """Beginning and end of streams between drivers on loopback, while members join, leave and restart."""
 
-from __future__ import annotations
-
 import time
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Tags of members, between drivers on loopback."""
 
-from __future__ import annotations
-
 import pickle
 from pathlib import Path
 

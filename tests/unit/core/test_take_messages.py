@@ -1,7 +1,5 @@
 """take_messages: the fast path for plain frames, and the frames that it leaves to the parser."""
 
-from __future__ import annotations
-
 import pytest
 
 from palaver.native import take_messages

@@ -1,7 +1,5 @@
 """The native TURN server with real sockets and aioice's client. The tests of rust/turn cover the protocol with a moved clock."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import hmac

@@ -1,7 +1,5 @@
 """Every method, field and grant of LiveKit's server APIs and webhooks is honoured, refused or documented."""
 
-from __future__ import annotations
-
 import dataclasses
 import re
 from collections.abc import Iterable

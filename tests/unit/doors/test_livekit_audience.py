@@ -1,7 +1,5 @@
 """Data packets of LiveKit's clients in the audience of a large room."""
 
-from __future__ import annotations
-
 import pytest
 from livekit.protocol.models import DataPacket, UserPacket
 

@@ -1,7 +1,5 @@
 """Each method and field of LiveKit's Egress service takes effect, or is refused by name."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from typing import Any
 from unittest.mock import Mock

@@ -1,7 +1,5 @@
 """Translation between LiveKit's messages and ours, without sockets."""
 
-from __future__ import annotations
-
 import base64
 import gzip
 from unittest.mock import Mock

@@ -1,7 +1,5 @@
 """`RoomService.PerformRpc` ends with the participant's response, or with an error that says why there is none."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

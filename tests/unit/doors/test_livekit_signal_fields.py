@@ -1,7 +1,5 @@
 """List of all fields in LiveKit's signaling messages. A field that a newer livekit-protocol adds fails the first test."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Content of LiveKit's webhooks in a simulated cluster: counts, reasons, and events that a room's next owner sends."""
 
-from __future__ import annotations
-
 import pytest
 from google.protobuf.json_format import Parse
 from livekit.protocol.models import DisconnectReason, RoomEndReason

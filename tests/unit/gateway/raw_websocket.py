@@ -1,7 +1,5 @@
 """A WebSocket client that does exactly what a test tells it, and a gateway to point it at."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools
@@ -9,7 +7,7 @@ import socket
 import ssl
 import struct
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from typing import Any, ParamSpec
+from typing import Any
 
 import uvloop
 
@@ -22,10 +20,8 @@ from palaver.signaling.ports import Connection
 CONTINUATION, TEXT, BINARY, CLOSE, PING, PONG = 0, 1, 2, 8, 9, 10
 KEY = "dGhlIHNhbXBsZSBub25jZQ=="
 
-P = ParamSpec("P")
 
-
-def on_uvloop(test: Callable[P, Awaitable[None]]) -> Callable[P, None]:
+def on_uvloop[**P](test: Callable[P, Awaitable[None]]) -> Callable[P, None]:
     """Runs an async test on the loop that the node runs on."""
 
     @functools.wraps(test)

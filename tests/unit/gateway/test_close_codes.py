@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import pytest
 
 from palaver.gateway.frames import MAX_REASON_BYTES, InvalidCloseFrame, close_payload, is_sendable, parse_close

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 from palaver.gateway.client_gateway import redirect_reason, run_staggered
 from unit.gateway.raw_websocket import on_uvloop
 

@@ -1,7 +1,5 @@
 """Rules for upgrading a request to a WebSocket, tested without a socket."""
 
-from __future__ import annotations
-
 import re
 from http import HTTPStatus
 

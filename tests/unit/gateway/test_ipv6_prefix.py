@@ -1,7 +1,5 @@
 """Limits per address count an IPv6 prefix as one address."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 from palaver.gateway.keepalive import CHECKS_PER_PING, KeepaliveAction, keepalive_action
 
 

@@ -1,7 +1,5 @@
 """The console's modules without a browser: room history and event labels."""
 
-from __future__ import annotations
-
 import random
 import re
 from copy import deepcopy

@@ -1,7 +1,5 @@
 """The built files that a node serves, among them the bundles that the pages load."""
 
-from __future__ import annotations
-
 import re
 import shutil
 from pathlib import Path

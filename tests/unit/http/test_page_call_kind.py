@@ -1,7 +1,5 @@
 """The meeting page's choice between a peer-to-peer call and the media node."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from harness.browsers.page_modules import needs_node, run_in_node

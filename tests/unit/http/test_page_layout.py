@@ -1,7 +1,5 @@
 """Tile layout of the meeting page."""
 
-from __future__ import annotations
-
 from harness.browsers.page_modules import needs_node, run_in_node
 
 pytestmark = needs_node

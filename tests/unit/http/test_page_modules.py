@@ -1,7 +1,5 @@
 """The modules of the meeting page and the console, checked with the types of the client that they use."""
 
-from __future__ import annotations
-
 import json
 import re
 

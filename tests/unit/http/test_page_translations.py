@@ -1,7 +1,5 @@
 """Translations of the meeting page: one file per language, all with the same keys."""
 
-from __future__ import annotations
-
 import re
 
 from harness.browsers.page_modules import MEETING, needs_node, run_in_node

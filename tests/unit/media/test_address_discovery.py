@@ -1,7 +1,5 @@
 """Discovery of public addresses at STUN servers that fail in ways that coturn cannot be made to."""
 
-from __future__ import annotations
-
 import socket
 import threading
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Compatibility check for the aioice function that palaver replaces."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from types import SimpleNamespace
 

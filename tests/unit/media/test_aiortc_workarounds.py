@@ -1,7 +1,5 @@
 """Workarounds for interoperability problems of aiortc."""
 
-from __future__ import annotations
-
 import asyncio
 import runpy
 from array import array

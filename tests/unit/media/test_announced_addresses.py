@@ -1,7 +1,5 @@
 """The addresses that the native engine announces, at its start and after a change."""
 
-from __future__ import annotations
-
 import pytest
 
 from harness.rtc.media import RecordedMediaEvents

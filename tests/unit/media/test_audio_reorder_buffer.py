@@ -1,7 +1,5 @@
 """Audio receivers release every packet that arrives in time, in order."""
 
-from __future__ import annotations
-
 import pytest
 from aiortc.rtp import RtpPacket
 

@@ -1,7 +1,5 @@
 """Bandwidth estimates of a receiver on a simulated network path."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """Choice of a node's media engine and media port."""
 
-from __future__ import annotations
-
 import socket
 import sys
 from collections.abc import Iterator

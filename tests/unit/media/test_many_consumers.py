@@ -1,7 +1,5 @@
 """Cost of many consumers at the embedded media node."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """SDP negotiation: the description passed to the engine, and the answer to the client."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import pytest

@@ -1,7 +1,5 @@
 """Adaptation of the Python client's video to a bandwidth estimate, in virtual time."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

@@ -1,7 +1,5 @@
 """Choice of the media engine's shard for each connection, and the combination of the shards' active speakers."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from palaver.media.shards import ROOM_CONNECTIONS, ShardPlacement, ShardSpeakers

@@ -1,7 +1,5 @@
 """Which stream a section is in, so that browsers play the tracks of one participant in sync."""
 
-from __future__ import annotations
-
 from harness.inputs.offers import media, offer
 from palaver.protocol.sdp.streams import assign_streams, find_section, join_stream, set_stream_ids
 

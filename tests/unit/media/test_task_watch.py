@@ -1,7 +1,5 @@
 """watch_tasks: observation of the tasks that a third-party coroutine spawns."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

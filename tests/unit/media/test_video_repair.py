@@ -1,7 +1,5 @@
 """Repair of the video that the Python client receives and sends, in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable
 from fractions import Fraction

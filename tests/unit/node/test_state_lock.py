@@ -1,7 +1,5 @@
 """One node to a state directory. A second StateLock for it stands for that of another process: the kernel sees no difference."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

@@ -1,7 +1,5 @@
 """The record of connection outcomes and the health issues that follow from it, on a simulated clock."""
 
-from __future__ import annotations
-
 import logging
 from types import SimpleNamespace
 

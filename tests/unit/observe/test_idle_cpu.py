@@ -1,7 +1,5 @@
 """The idle CPU share that a node announces to its cluster."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

@@ -1,7 +1,5 @@
 """Load of a node: its measurement, smoothing and announcement."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

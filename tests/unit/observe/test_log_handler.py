@@ -1,7 +1,5 @@
 """The non-blocking log handler, which drops lines when its pipe is full."""
 
-from __future__ import annotations
-
 import fcntl
 import json
 import logging

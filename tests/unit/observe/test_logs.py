@@ -1,7 +1,5 @@
 """Log format, redaction of secrets, escaping of control characters and suppression of repeats."""
 
-from __future__ import annotations
-
 import ast
 import io
 import json

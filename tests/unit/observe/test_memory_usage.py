@@ -1,7 +1,5 @@
 """The memory gauge follows the limits of cgroups, and does not keep an emptied node full."""
 
-from __future__ import annotations
-
 import mmap
 import os
 

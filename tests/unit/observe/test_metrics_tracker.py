@@ -1,7 +1,5 @@
 """Counters of MetricsTracker and reports of DiagnosticTool."""
 
-from __future__ import annotations
-
 import msgspec
 
 from palaver.observe import DiagnosticTool, MetricsTracker

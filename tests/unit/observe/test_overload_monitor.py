@@ -1,7 +1,5 @@
 """An overload is logged once when it has lasted for seconds, and once when it has ended."""
 
-from __future__ import annotations
-
 import logging
 
 import pytest

@@ -1,7 +1,5 @@
 """Spans of requests, made with the real SDK and kept in its memory."""
 
-from __future__ import annotations
-
 import logging
 import subprocess
 import sys

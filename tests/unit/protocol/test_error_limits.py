@@ -1,7 +1,5 @@
 """An error whose message states a limit also has that limit in its `data`, whichever node has made the error."""
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Iterator

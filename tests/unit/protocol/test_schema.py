@@ -1,7 +1,5 @@
 """Consistency of the protocol schema, docs/protocol.md and the TypeScript types with the node."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Text is in NFC and without control characters, wherever in the params it stands and however it is spelt."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

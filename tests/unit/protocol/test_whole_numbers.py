@@ -1,7 +1,5 @@
 """Params of clients whose JSON library keeps every number as a float."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 from msgspec import Raw

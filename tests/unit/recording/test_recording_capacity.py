@@ -1,7 +1,5 @@
 """Recorders, mixers and uploaders count as load, and a node refuses recorders long before it refuses calls."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

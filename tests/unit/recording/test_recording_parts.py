@@ -1,7 +1,5 @@
 """Nodes with parts of one recording agree on one final event, also if some of them are absent or share a disk."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import json

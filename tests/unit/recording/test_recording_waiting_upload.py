@@ -1,7 +1,5 @@
 """Outcome of a recording whose files or settings change while its upload waits for a store."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import shutil

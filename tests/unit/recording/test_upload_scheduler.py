@@ -1,7 +1,5 @@
 """Number and order of a node's attempts at uploads and probes, in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Bans and revocations end every session that they cover."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Bans and revocations: one per identity and scope, merged to the longest and strictest, bounded in memory and on disk."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A single node whose clock is ahead for a while loses no ban, invitation or prepared room."""
 
-from __future__ import annotations
-
 import pytest
 
 from harness.processes.settings import KEY_ID, SECRET

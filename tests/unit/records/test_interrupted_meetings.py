@@ -1,7 +1,5 @@
 """A meeting continues with its state after any interruption, and begins afresh after an end on purpose."""
 
-from __future__ import annotations
-
 import pytest
 
 from harness.processes.settings import node_settings

@@ -1,7 +1,5 @@
 """Invitations admit each guest under a separate identity, and give a reason for every refusal."""
 
-from __future__ import annotations
-
 from typing import Any, get_args
 
 import pytest

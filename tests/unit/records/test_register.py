@@ -1,7 +1,5 @@
 """Register entries are stored before they take effect, are bounded, and are listed in ID order."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing
 from itertools import islice

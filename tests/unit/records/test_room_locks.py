@@ -1,7 +1,5 @@
 """No failure opens a locked room, and the room's participants can return."""
 
-from __future__ import annotations
-
 from itertools import permutations
 
 import pytest

@@ -1,7 +1,5 @@
 """Rooms that close with their node reopen with their rules, and admit the participants who return."""
 
-from __future__ import annotations
-
 import pytest
 
 from harness.processes.settings import node_settings

@@ -1,7 +1,5 @@
 """Requests that wait for the disk: nobody else waits, and nothing takes effect or is acknowledged before its write."""
 
-from __future__ import annotations
-
 import threading
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Rooms with an audience: who is listed, what the unlisted may do, and how events reach them (docs/webinars.md)."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """A room has one call mode, `node` or `p2p`, which every join reply reports."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

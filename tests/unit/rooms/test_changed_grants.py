@@ -1,7 +1,5 @@
 """Changes of grants reach the client, and outlast its session until the application changes its tokens."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Data channels of clients with a protocol of their own, such as those of other products."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import pytest

@@ -1,7 +1,5 @@
 """Two copies of a room merge their decisions by history: a stale value changes nothing, and a lost conflict is reported."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A hidden participant stays hidden for the whole session, and its peer ID is never revealed (protocol § 4)."""
 
-from __future__ import annotations
-
 import pytest
 
 from harness.simulation.plane import SDP, Client, Refusal, Stage

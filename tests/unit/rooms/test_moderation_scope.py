@@ -1,7 +1,5 @@
 """The scope of moderation comes from the token: a role assigned in a room applies only in that room."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

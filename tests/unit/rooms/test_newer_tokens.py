@@ -1,7 +1,5 @@
 """Only a new token with a date and a changed role or grant ends a demotion or a withdrawal. Others only take rights away."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any
 

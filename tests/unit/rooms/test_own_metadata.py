@@ -1,7 +1,5 @@
 """A participant changes a name or an attribute that the application has set only with the grant `canUpdateOwnMetadata`."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """The attribute `lk.kind` comes from the token: no participant can set, change or remove it."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

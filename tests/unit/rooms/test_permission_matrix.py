@@ -3,8 +3,6 @@
 A method, grant or role that is new fails here until the page says who may do what with it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final, get_args
 

@@ -1,7 +1,5 @@
 """No sequence of two requests gives a participant more power over another than a single request."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Room lifetime: the empty timeout, the maximum duration, and epochs."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 
 import pytest

@@ -1,7 +1,5 @@
 """Events for room observers: rate-limited participant updates, invitations, and messages of configured topics."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

@@ -1,7 +1,5 @@
 """`SortedKeys` behaves like a sorted list under insertions and removals."""
 
-from __future__ import annotations
-
 import random
 from bisect import bisect_right, insort
 

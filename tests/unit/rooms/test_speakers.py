@@ -1,7 +1,5 @@
 """Announcements of active speakers and their audio levels."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """A participant who joins again keeps a promotion and an admission, unless a moderator or the application has ended them."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

@@ -1,7 +1,5 @@
 """Webinars: viewers who chat, the way to the stage and back, and deleted messages (docs/webinars.md)."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any
 

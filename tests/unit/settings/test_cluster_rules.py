@@ -1,7 +1,5 @@
 """Validation of cluster settings, which must match the checks at the start of the cluster."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Settings from secret files in a credentials directory."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

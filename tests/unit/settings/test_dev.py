@@ -1,7 +1,5 @@
 """The settings of `palaver dev` serve a browser on this machine at once."""
 
-from __future__ import annotations
-
 import ipaddress
 from pathlib import Path
 

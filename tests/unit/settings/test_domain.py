@@ -1,7 +1,5 @@
 """The preset of node.domain, and its generated secrets."""
 
-from __future__ import annotations
-
 import socket
 import stat
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """The generated documents hold every setting, and the generated file loads back to the defaults."""
 
-from __future__ import annotations
-
 import tomllib
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Lookup of the state directory, and storage of the development key."""
 
-from __future__ import annotations
-
 import multiprocessing
 import os
 from pathlib import Path

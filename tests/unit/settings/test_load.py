@@ -1,7 +1,5 @@
 """Settings come from file, environment and flags in that order; what is wrong is named with its place and rule."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from pathlib import Path

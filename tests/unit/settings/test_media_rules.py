@@ -1,7 +1,5 @@
 """Contradictions between the settings of media ports and of TURN credentials."""
 
-from __future__ import annotations
-
 import pytest
 
 from palaver.errors import SettingsError

@@ -1,7 +1,5 @@
 """Parsing and validation of NATS servers and their credentials."""
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """What an entry of gateway.origins allows."""
 
-from __future__ import annotations
-
 import pytest
 
 from palaver.settings.addresses import AllowedOrigins, is_origin_entry

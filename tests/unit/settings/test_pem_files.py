@@ -1,7 +1,5 @@
 """Certificates and keys in the file encodings that editors save."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

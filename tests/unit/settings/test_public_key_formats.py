@@ -1,7 +1,5 @@
 """Recognition of public keys in every pasted format. One mistaken for a secret would let anyone sign tokens."""
 
-from __future__ import annotations
-
 import base64
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Validation of settings, their combinations and the files that they name."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Secrets that are given as file:PATH or by a …_FILE variable, and values that only refer to a secret."""
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path

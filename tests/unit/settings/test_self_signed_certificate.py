@@ -1,7 +1,5 @@
 """Creation, reuse and renewal of the self-signed certificate."""
 
-from __future__ import annotations
-
 import ssl
 import subprocess
 from datetime import UTC, datetime, timedelta

@@ -1,7 +1,5 @@
 """Settings that all replicas can share: cluster.secret, cluster.expected_machines, and a cluster.host that selects an address."""
 
-from __future__ import annotations
-
 import textwrap
 from pathlib import Path
 

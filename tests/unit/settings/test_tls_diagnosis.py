@@ -1,7 +1,5 @@
 """Wrong certificate and key files: the error names the file and its content, and the suggested command repairs it."""
 
-from __future__ import annotations
-
 import base64
 import json
 import os

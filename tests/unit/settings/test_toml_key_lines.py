@@ -1,7 +1,5 @@
 """The scanner finds the line of a key, and no text makes it raise."""
 
-from __future__ import annotations
-
 import tomllib
 
 import pytest

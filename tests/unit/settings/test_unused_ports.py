@@ -1,7 +1,5 @@
 """A port that was set is used, or the operator is told."""
 
-from __future__ import annotations
-
 import socket
 from pathlib import Path
 

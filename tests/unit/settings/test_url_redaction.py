@@ -1,7 +1,5 @@
 """Redaction of URLs in reports and logs."""
 
-from __future__ import annotations
-
 from string import ascii_letters, digits
 from urllib.parse import urlsplit
 

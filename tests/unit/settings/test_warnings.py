@@ -1,7 +1,5 @@
 """Warnings about settings that are valid but probably unintended."""
 
-from __future__ import annotations
-
 import pytest
 
 from palaver.cli.doctor.cluster import check_loopback_advertised

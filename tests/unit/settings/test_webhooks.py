@@ -1,7 +1,5 @@
 """Names of webhook receivers, which are distinct and contain no secrets."""
 
-from __future__ import annotations
-
 from palaver.settings.groups import receiver_names
 
 

@@ -1,7 +1,5 @@
 """Per-worker settings derived from the shared settings."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Peers who have lost their node, but not their peer-to-peer connection (`keepPeers`)."""
 
-from __future__ import annotations
-
 import pytest
 
 from harness.processes.settings import node_settings

@@ -1,7 +1,5 @@
 """Locks, kicks, bans and roles (protocol § 5, RoomAdminHandler)."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

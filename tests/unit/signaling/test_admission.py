@@ -1,7 +1,5 @@
 """AdmissionController: buckets per connection, identity and address, the pre-auth limit, and what is shed under load."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

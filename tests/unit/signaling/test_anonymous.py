@@ -1,7 +1,5 @@
 """Anonymous clients: their identities, the rooms and methods that are open to them, and the limits of their addresses."""
 
-from __future__ import annotations
-
 import asyncio
 from itertools import count
 from typing import Any

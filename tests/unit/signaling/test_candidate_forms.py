@@ -1,7 +1,5 @@
 """Relaying of ICE candidates in the forms that browsers and WebRTC libraries produce."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from typing import Any

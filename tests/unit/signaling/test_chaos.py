@@ -1,7 +1,5 @@
 """chaosInject: faults on purpose that clients survive (protocol § 5, DiagnosticsHandler)."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """An error's `path` is where the bad field stands in the params that were sent (protocol § 3)."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

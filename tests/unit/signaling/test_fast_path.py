@@ -1,7 +1,5 @@
 """Which clients get a fast path, which messages it leaves to the slow path, and that it leaks no references."""
 
-from __future__ import annotations
-
 import gc
 import weakref
 from typing import Any

@@ -1,7 +1,5 @@
 """STUN and TURN servers as sent to clients. integration/turn/test_turn_credentials.py tests them with a real coturn."""
 
-from __future__ import annotations
-
 from hashlib import sha256
 
 import pytest

@@ -1,7 +1,5 @@
 """Setters and closers are idempotent, creators answer a repeat with their first result (protocol § 5)."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

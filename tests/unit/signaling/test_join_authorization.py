@@ -1,7 +1,5 @@
 """Join authorization by the application: allow, deny or change grants, once per join and before any change to the room."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Any

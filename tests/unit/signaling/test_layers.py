@@ -1,7 +1,5 @@
 """Layer selection for consumers: preferences sent to the media node, and events sent to the subscriber."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Lone UTF-16 surrogates, as left by truncating an emoji, are replaced with U+FFFD and the request succeeds."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

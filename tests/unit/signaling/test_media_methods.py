@@ -1,7 +1,5 @@
 """Producers, consumers, mute: bookkeeping that holds with or without a media node (protocol § 5)."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

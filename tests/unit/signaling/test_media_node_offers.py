@@ -1,7 +1,5 @@
 """Offers of the media node, which clients request and answer."""
 
-from __future__ import annotations
-
 import pytest
 
 from harness.simulation.plane import SDP, Client, Refusal, Stage

@@ -1,7 +1,5 @@
 """Limits on a session's transports to the media node, and on its concurrent offers."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

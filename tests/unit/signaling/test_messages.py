@@ -1,7 +1,5 @@
 """Invalid requests are refused without closing the connection or changing state (protocol § 1 and § 3)."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from typing import Any

@@ -1,7 +1,5 @@
 """Edge cases of mutes, bans, subscriptions and limits."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

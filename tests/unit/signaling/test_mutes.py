@@ -1,7 +1,5 @@
 """A moderator's mute applies to a participant and a source, whether or not a producer exists (protocol § 5, mute)."""
 
-from __future__ import annotations
-
 from harness.simulation.plane import Client, Stage
 from unit.signaling.test_moderation_and_limit_edge_cases import microphone
 

@@ -1,7 +1,5 @@
 """Bytes that one sender causes to be sent to others are limited, so that it cannot fill a slow reader's queue."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

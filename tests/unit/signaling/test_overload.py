@@ -1,7 +1,5 @@
 """An overloaded node serves running calls, then resumes, then joins of open rooms, and then new rooms."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 

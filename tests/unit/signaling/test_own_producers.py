@@ -1,7 +1,5 @@
 """A join reply lists the client's own producers, also after a repeated join or a resume (protocol § 5, join)."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

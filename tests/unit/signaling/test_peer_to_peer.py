@@ -1,7 +1,5 @@
 """Offers, answers and candidates between two participants (protocol § 5, TransportHandler)."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Relayed session descriptions are rewritten to match the grants of both peers (protocol § 5)."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """How directly connected peers are notified of a moderator's mute (protocol § 5, § 6)."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from harness.simulation.plane import SDP, Client, Stage

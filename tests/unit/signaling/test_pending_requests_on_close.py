@@ -1,7 +1,5 @@
 """A client that leaves or disconnects gets replies to all requests, including those pending at the media node (protocol § 1)."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from typing import Any

@@ -1,7 +1,5 @@
 """Prepared rooms open with their stored settings, and only between their opening and end times."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import jwt

@@ -1,7 +1,5 @@
 """A producer with an allow-list is invisible to all other participants, who may even reuse its ID."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Producers carry the encryption, codecs and metadata that their publisher has declared."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

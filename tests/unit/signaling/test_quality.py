@@ -1,7 +1,5 @@
 """Quality, statistics, errors, encodings and traces (protocol § 5)."""
 
-from __future__ import annotations
-
 import random
 import tracemalloc
 

@@ -1,7 +1,5 @@
 """Bans and revocations block token refresh and cover renewed tokens (protocol § 5, kickUser)."""
 
-from __future__ import annotations
-
 import pytest
 
 from harness.simulation.plane import Client, Refusal, Stage

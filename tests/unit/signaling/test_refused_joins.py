@@ -1,7 +1,5 @@
 """A refused join changes nothing, and bans and locks also apply to joins in progress."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from typing import Any

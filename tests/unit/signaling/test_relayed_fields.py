@@ -3,8 +3,6 @@
 They are taken from the Structs, so that a new one is tried here by itself.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, Final
 

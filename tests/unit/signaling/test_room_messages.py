@@ -1,7 +1,5 @@
 """Delivery and retention of `sendMessage`, and changes by `updatePeer` and `updateRoom`."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

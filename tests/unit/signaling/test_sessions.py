@@ -1,7 +1,5 @@
 """Session life: auth, join, leave, loss, resume (protocol § 2 and § 5)."""
 
-from __future__ import annotations
-
 from unittest.mock import ANY
 
 import msgspec

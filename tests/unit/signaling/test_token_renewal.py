@@ -1,7 +1,5 @@
 """Tokens during a call: validation, refresh, renewal at half-life and expiry; TURN credentials (protocol § 4)."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import hmac

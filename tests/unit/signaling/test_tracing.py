@@ -1,7 +1,5 @@
 """The traceparent of an envelope stands in the log records that the request causes, and in no others."""
 
-from __future__ import annotations
-
 import io
 import json
 from typing import Any

@@ -1,7 +1,5 @@
 """`validateToken` predicts the handlers' decisions (protocol § 5): each answer is compared with the real request."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

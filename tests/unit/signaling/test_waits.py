@@ -1,7 +1,5 @@
 """Requests whose handlers return a wait that a callback ends."""
 
-from __future__ import annotations
-
 import gc
 import json
 import weakref

@@ -1,7 +1,5 @@
 """DeliveryQueue: order per room, backoff and expiry."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Encoding of room changes as numbered webhook events in LiveKit's format."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Durability and retention of the event journal."""
 
-from __future__ import annotations
-
 import random
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """JournalWriter: batching, bounded buffering and recovery from a full disk."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Which failures of a receiver let a room's later events pass. The backoff is skipped, so that no time passes."""
 
-from __future__ import annotations
-
 import time
 from itertools import count
 

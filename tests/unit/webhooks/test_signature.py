@@ -1,7 +1,5 @@
 """The signature is one that LiveKit's receivers verify: HS256, iss, and the body's sha256 in base64."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 

@@ -1,7 +1,5 @@
 """Webhooks across stops, crashes and takeovers, without a node."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Acceptor for TCP connections, which slows down in a burst, and pauses when the process runs out of file descriptors."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import logging
@@ -289,7 +287,7 @@ class Acceptor:
                 break
             try:
                 descriptor, address = listener._accept()  # type: ignore[attr-defined]  # `accept` would create a socket object
-            except (BlockingIOError, InterruptedError, ConnectionAbortedError):
+            except BlockingIOError, InterruptedError, ConnectionAbortedError:
                 return accepted, True
             client = kind(family, socket.SOCK_STREAM, 0, fileno=descriptor)
             if self._is_at_other_host(client) or self._finish_at_once(client):

@@ -3,8 +3,6 @@
 Only Linux has /proc and cgroups. Without them, the functions here return what the CPU clocks of the process show.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Iterator
@@ -18,7 +16,7 @@ def thread_runnable_seconds(proc: Path = PROC) -> float:
     """Return the total time in which the calling thread has run or has waited for a processor, in seconds."""
     try:
         waited_nanos = int((proc / "thread-self/schedstat").read_text().split()[1])
-    except (OSError, ValueError, IndexError):
+    except OSError, ValueError, IndexError:
         waited_nanos = 0
     return time.thread_time() + waited_nanos / 1e9
 
@@ -52,7 +50,7 @@ class CpuQuotas:
     def __init__(self, proc: Path = PROC) -> None:
         try:
             self._cgroups = [*find_cgroups(proc, "cpu")]
-        except (OSError, ValueError):
+        except OSError, ValueError:
             self._cgroups = []
 
     def read(self) -> dict[Path, QuotaUsage]:
@@ -61,7 +59,7 @@ class CpuQuotas:
         for directory, is_v2 in self._cgroups:
             try:
                 usage = _read_v2(directory) if is_v2 else _read_v1(directory)
-            except (OSError, ValueError, KeyError):  # the CPU controller is not enabled for this cgroup
+            except OSError, ValueError, KeyError:  # the CPU controller is not enabled for this cgroup
                 continue
             if usage is not None:
                 usages[directory] = usage

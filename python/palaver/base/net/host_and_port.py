@@ -1,7 +1,5 @@
 """Text forms of a host with its port. The package palaver-core contains this module, so it needs no dependencies."""
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from typing import Final

@@ -1,14 +1,12 @@
 """HTTP client for the requests of a node: webhooks, join authorization and key sets. aiohttp is imported on first use."""
 
-from __future__ import annotations
-
+import asyncio
 import socket
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, NamedTuple
 
 from palaver.base.forks import parent_only
 from palaver.base.net.outgoing import Proxy, RequestFailed, explain_failure, proxy_for, split_credentials, through
-from palaver.timeouts import timeout_after
 
 if TYPE_CHECKING:
     import aiohttp
@@ -62,7 +60,7 @@ class HttpClient:
             # The proxy's credentials belong to the CONNECT request if there is one. Inside the tunnel, the server would get them.
             is_tunnel, proxy_headers = url.startswith("https:"), proxy.headers if proxy else {}
             async with (
-                timeout_after(seconds),
+                asyncio.timeout(seconds),
                 self._session.request(
                     "GET" if body is None else "POST",
                     url,

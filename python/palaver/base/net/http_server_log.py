@@ -1,7 +1,5 @@
 """Logger for the errors of aiohttp's request handlers. The logger `aiohttp.server` may serve a program that embeds the node."""
 
-from __future__ import annotations
-
 import logging
 from typing import Final
 

@@ -3,8 +3,6 @@
 Sockets at the address :: also accept IPv4 connections.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

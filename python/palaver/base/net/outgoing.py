@@ -4,8 +4,6 @@ Each HTTP library has its own reading of HTTP_PROXY, HTTPS_PROXY and NO_PROXY, s
 module needs only the standard library, because `palaver.server` uses it.
 """
 
-from __future__ import annotations
-
 import base64
 import ipaddress
 import os
@@ -157,7 +155,7 @@ def _is_this_machine(host: str) -> bool:
         with socket.socket(socket.AF_INET6 if address.version == 6 else socket.AF_INET, socket.SOCK_DGRAM) as probe:
             probe.bind((host, 0))
             probe.connect(probe.getsockname())  # fails for a foreign address that ip_nonlocal_bind has let through
-    except (ValueError, OSError):
+    except ValueError, OSError:
         return False
     return True
 

@@ -1,7 +1,5 @@
 """System calls that only Linux has, and their fallbacks for other POSIX systems. `rust/platform` does the same for Rust."""
 
-from __future__ import annotations
-
 import errno
 import os
 import resource

@@ -1,7 +1,5 @@
 """URLs of STUN and TURN servers, and the binding request that reveals a socket's public address (RFC 8489)."""
 
-from __future__ import annotations
-
 import re
 import socket
 import time

@@ -1,7 +1,5 @@
 """Limit on the part of each turn of the event loop that one kind of work, such as requests at the doors, may use."""
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 import time

@@ -1,7 +1,5 @@
 """Opening of a node's SQLite databases, with mode 0600 and durable commits."""
 
-from __future__ import annotations
-
 import os
 import sqlite3
 import threading

@@ -10,18 +10,15 @@
 Never use `asyncio.to_thread` for a file: a hanging disk would take the threads that resolve names, and prevent the exit.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import threading
 import time
 from collections.abc import Callable
 from functools import wraps
-from typing import Any, Final, TypeAlias, TypeVar, cast
+from typing import Any, Final, cast
 
-F = TypeVar("F", bound=Callable[..., Any])
-AnyPath: TypeAlias = str | os.PathLike[str]
+type AnyPath = str | os.PathLike[str]
 
 HANG_SECONDS: Final = 10.0
 """Duration of one access from which its disk counts as failed, in seconds. Clients give up a request after this time."""
@@ -57,7 +54,7 @@ class DiskAccess:
         _running.pop(self, None)
 
 
-def accesses_disk(function: F) -> F:
+def accesses_disk[F: Callable[..., Any]](function: F) -> F:
     """Make each call of a function a DiskAccess. The function's first parameter must be the path."""
     parameter = function.__code__.co_varnames[0]
 

@@ -1,7 +1,5 @@
 """Threads on which an event loop uses disks. `disk_access` says which function suits which caller."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import threading
@@ -10,13 +8,10 @@ from collections.abc import Callable
 from concurrent.futures import Future, InvalidStateError, wait
 from contextlib import suppress
 from functools import partial
-from typing import Any, Final, Generic, TypeVar, TypeVarTuple
+from typing import Any, Final
 from weakref import WeakValueDictionary
 
 from palaver.base.storage.disk_access import HANG_SECONDS, AnyPath, DiskAccess, DiskTimeoutError, running_accesses
-
-T = TypeVar("T")
-Arguments = TypeVarTuple("Arguments")
 
 THREADS_PER_PATH: Final = 8
 """Maximum number of threads that `on_disk` and `read_disk` use for one path."""
@@ -32,7 +27,7 @@ os.register_at_fork(after_in_child=unfinished_calls.clear)
 os.register_at_fork(after_in_child=_threads_by_path.clear)
 
 
-class DiskCall(Future[T]):
+class DiskCall[T](Future[T]):
     """Future of a blocking function. Cancelling it removes a queued call, and only drops the result of a running one."""
 
     def __init__(self, path: AnyPath, function: Callable[[], T]) -> None:
@@ -67,7 +62,7 @@ class DiskThreads:
         self._changed = threading.Condition()
         self._count = 0
 
-    def submit(self, function: Callable[[*Arguments], T], *arguments: *Arguments) -> DiskCall[T]:
+    def submit[*Arguments, T](self, function: Callable[[*Arguments], T], *arguments: *Arguments) -> DiskCall[T]:
         call = DiskCall(self._path, lambda: function(*arguments))
         call.add_done_callback(self._drop_if_cancelled)
         with self._changed:
@@ -78,10 +73,10 @@ class DiskThreads:
             self._changed.notify()
         return call
 
-    def run(self, function: Callable[[*Arguments], T], *arguments: *Arguments) -> asyncio.Future[T]:
+    def run[*Arguments, T](self, function: Callable[[*Arguments], T], *arguments: *Arguments) -> asyncio.Future[T]:
         return asyncio.wrap_future(self.submit(function, *arguments))
 
-    async def read(self, function: Callable[[*Arguments], T], *arguments: *Arguments) -> T:
+    async def read[*Arguments, T](self, function: Callable[[*Arguments], T], *arguments: *Arguments) -> T:
         """Return the result of a function that changes nothing. Raise DiskTimeoutError after HANG_SECONDS."""
         result = asyncio.wrap_future(call := self.submit(function, *arguments))
         try:
@@ -123,17 +118,19 @@ def _threads_for(path: AnyPath) -> DiskThreads:
     return _threads_by_path.setdefault(os.fspath(path), DiskThreads(path, THREADS_PER_PATH))
 
 
-def on_disk(path: AnyPath, function: Callable[[*Arguments], T], *arguments: *Arguments) -> asyncio.Future[T]:
+def on_disk[*Arguments, T](
+    path: AnyPath, function: Callable[[*Arguments], T], *arguments: *Arguments
+) -> asyncio.Future[T]:
     """Start a function that uses the disk of a path. The future has no timeout, because a late write would overtake the next."""
     return _threads_for(path).run(function, *arguments)
 
 
-async def read_disk(path: AnyPath, function: Callable[[*Arguments], T], *arguments: *Arguments) -> T:
+async def read_disk[*Arguments, T](path: AnyPath, function: Callable[[*Arguments], T], *arguments: *Arguments) -> T:
     """Return the result of a function that reads from the disk of a path. Raise DiskTimeoutError after HANG_SECONDS."""
     return await _threads_for(path).read(function, *arguments)
 
 
-class PolledFile(Generic[T]):
+class PolledFile[T]:
     """Small fact about a file, such as its modification time, for code that runs on the event loop and cannot await."""
 
     def __init__(self, path: AnyPath, read: Callable[[], T], default: T) -> None:

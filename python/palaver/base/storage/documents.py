@@ -1,7 +1,5 @@
 """Format version of stored JSON and MessagePack documents, in a top-level field that release 0.7 ignores."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Messages for permission errors on files that belong to another user, as in container volumes or after `sudo palaver`."""
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Replacement of files and creation of directories that survive a crash or a power failure."""
 
-from __future__ import annotations
-
 import os
 import threading
 from pathlib import Path

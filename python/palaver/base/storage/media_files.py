@@ -4,8 +4,6 @@ Only the owner has access. In a folder with the set-group-ID bit, by which an op
 group, that group has access, too, as far as the umask allows. All functions block on the disk, and raise OSError.
 """
 
-from __future__ import annotations
-
 import os
 import stat
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Files with secrets, which are written atomically and durably, and are only accessible for their owner."""
 
-from __future__ import annotations
-
 import fcntl
 import logging
 import os

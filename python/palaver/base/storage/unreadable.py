@@ -1,7 +1,5 @@
 """Handling of stored files that this release cannot read: those of a newer format are refused, damaged ones are set aside."""
 
-from __future__ import annotations
-
 import logging
 import os
 from collections.abc import Callable, Iterator

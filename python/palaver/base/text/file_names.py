@@ -1,7 +1,5 @@
 """Conversion of room names and identities to parts of file names."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Escaping of characters that terminals interpret or that mislead readers."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

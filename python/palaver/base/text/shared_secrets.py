@@ -1,7 +1,5 @@
 """Normalization of shared secrets, which may have surrounding line breaks, spaces or quotes, and their minimum length."""
 
-from __future__ import annotations
-
 from typing import Final
 
 MIN_SECRET_BYTES: Final = 32

@@ -4,8 +4,6 @@ UTF-8 cannot encode lone surrogates. U+FFFD replaces them, as in browsers. `pala
 same for received messages.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 

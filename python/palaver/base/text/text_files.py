@@ -1,7 +1,5 @@
 """Reading of small text files in the encodings that editors and shells write."""
 
-from __future__ import annotations
-
 import json
 from contextlib import nullcontext
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Load tests against one node, from the scenario to results that say what went wrong."""
 
-from __future__ import annotations
-
 import secrets
 import time
 from collections.abc import Callable, Sequence

@@ -3,8 +3,6 @@
 tests/browser/test_call_traffic.py compares the model with pages in Chromium.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Command `palaver bench`: a load test against a running node."""
 
-from __future__ import annotations
-
 import difflib
 import os
 import signal

@@ -1,7 +1,5 @@
 """Execution of a load test, with measurements of the server's resource usage."""
 
-from __future__ import annotations
-
 import resource
 import time
 from collections.abc import Callable, Iterator

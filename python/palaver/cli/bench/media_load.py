@@ -5,8 +5,6 @@ sending, which a decoder ignores. A packet costs these clients much more than it
 measure the node's CPU time, latency and loss under a small load, and cannot find the node's capacity.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ssl
@@ -38,7 +36,6 @@ from palaver.cli.bench.load_test import (
 from palaver.cli.bench.plan_builder import NodeUnderTest, TokenMaker
 from palaver.cli.bench.scenario import MediaStage, Scenario
 from palaver.client import Client, ClientError, RequestRefused
-from palaver.timeouts import timeout_after
 
 FRAMES_PER_SECOND: Final = 30
 RTP_CLOCK_HZ: Final = 90_000
@@ -193,12 +190,12 @@ class MediaLoad:
             tracks = []
             async with slots:
                 for producer in producers:
-                    async with timeout_after(FIRST_FRAME_SECONDS):
+                    async with asyncio.timeout(FIRST_FRAME_SECONDS):
                         while producer not in client.room.producers:  # noqa: ASYNC110 - its event is in flight
                             await asyncio.sleep(POLL_SECONDS)
                     tracks.append((await client.subscribe(producer)).track)
             for producer, track in zip(producers, tracks, strict=True):
-                async with timeout_after(FIRST_FRAME_SECONDS):
+                async with asyncio.timeout(FIRST_FRAME_SECONDS):
                     await track.recv()
                 self._receivers[self._videos[producer]] += 1
                 self._readers.append(asyncio.create_task(self._read(track, self._videos[producer])))
@@ -320,5 +317,5 @@ def _waited_ns() -> int:
     """Return the time that this thread has waited for a core (sched-stats of the kernel), or 0 if the kernel does not count."""
     try:
         return int(Path("/proc/thread-self/schedstat").read_text().split()[1])
-    except (OSError, IndexError):
+    except OSError, IndexError:
         return 0

@@ -1,7 +1,5 @@
 """JSON-RPC requests as templates, in which the load generator replaces placeholders."""
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Any, Final

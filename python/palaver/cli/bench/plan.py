@@ -4,8 +4,6 @@ The plan is independent of the protocol above WebSocket. `palaver.cli.bench.plan
 and `benches/peers` for other servers. `palaver.native.LoadRun` reads the attributes of these Structs.
 """
 
-from __future__ import annotations
-
 from types import EllipsisType
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Translation of a load test scenario into a plan for the load generator, with the messages of docs/protocol.md."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 from typing import Any, Final, NamedTuple

@@ -1,7 +1,5 @@
 """SVG plots without a library: lines over logarithmic or linear axes, in colours that also differ in brightness."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple

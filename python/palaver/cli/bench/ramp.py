@@ -1,7 +1,5 @@
 """Search for the highest rate that a node sustains: the rate doubles until a step fails, and the interval is then bisected."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from typing import Final, Literal

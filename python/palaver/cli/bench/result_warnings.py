@@ -3,8 +3,6 @@
 A sentence names a cause only if the run has evidence of the cause, such as an error reply or a process that has ended.
 """
 
-from __future__ import annotations
-
 import errno
 import re
 from collections.abc import Iterable, Iterator

@@ -1,7 +1,5 @@
 """Results of a load test: latencies, rates, CPU time and memory, in the format of `palaver bench --json`."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """SDP offers and ICE candidates like those of browsers."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Final

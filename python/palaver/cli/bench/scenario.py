@@ -1,7 +1,5 @@
 """Load test scenarios in TOML. The presets use the same format (`palaver/cli/bench/presets`)."""
 
-from __future__ import annotations
-
 import difflib
 import re
 from importlib.resources import files

@@ -1,7 +1,5 @@
 """Resource usage of a local server, from /proc (proc(5)). Only for Linux and processes of the same user."""
 
-from __future__ import annotations
-
 import os
 import resource
 import sys
@@ -51,14 +49,14 @@ class ServerProcess:
         """Return the total CPU time of all threads, including those that have ended, or None if a process has ended."""
         try:
             return sum(time.clock_gettime(_cpu_clock_of(pid)) for pid in self.pids)
-        except (OSError, OverflowError):
+        except OSError, OverflowError:
             return None
 
     def memory(self) -> int | None:
         """Return the resident memory in bytes, or None if a process has ended. Shared memory counts for each process."""
         try:
             pages = [int((folder / "statm").read_bytes().split()[1]) for folder in self._folders]
-        except (OSError, IndexError):
+        except OSError, IndexError:
             return None
         return sum(pages) * _PAGE_BYTES if all(pages) else None
 

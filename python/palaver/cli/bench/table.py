@@ -1,7 +1,5 @@
 """Results of a load test as a text table."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Resolution of the URL that `palaver bench` tests, and connection checks before and after the test."""
 
-from __future__ import annotations
-
 import re
 import socket
 import ssl
@@ -46,7 +44,7 @@ def parse_target(url: str, authorities: Path | None = None) -> NodeUnderTest:
     try:
         parts = urlsplit(url)
         port = parts.port or {"ws": 80, "wss": 443}[parts.scheme]
-    except (ValueError, KeyError):
+    except ValueError, KeyError:
         raise TargetError(f"{url!r} must be ws://host:port/path or wss://host:port/path") from None
     if not parts.hostname:
         raise TargetError(f"{url!r} names no host")
@@ -160,7 +158,7 @@ def _handshake(connection: socket.socket, target: NodeUnderTest) -> tuple[int | 
                     connection.sendall(CLOSE_FRAME)
                     connection.recv(4096)
             return status, certificate
-    except (TimeoutError, ssl.SSLCertVerificationError):
+    except TimeoutError, ssl.SSLCertVerificationError:
         raise
     except OSError:  # connection reset, or a response that is not TLS (ssl.SSLError)
         return None, None

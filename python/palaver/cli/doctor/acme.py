@@ -1,7 +1,5 @@
 """Check whether a stopped node can get its certificate for acme.domain. A running node reports its own attempts."""
 
-from __future__ import annotations
-
 import time
 
 from palaver.base.tasks import run_in_daemon_thread

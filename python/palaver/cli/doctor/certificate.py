@@ -1,7 +1,5 @@
 """Checks of the certificates: expiry, trust by clients, and whether the node uses the current files."""
 
-from __future__ import annotations
-
 import os
 import ssl
 from collections.abc import Iterator
@@ -51,7 +49,7 @@ def _check_certificate(
     try:
         first = load_pem_x509_certificate(pem := read_pem(file))
         error = verification_error(file, settings.tls_key, host) if group == "gateway" else None
-    except (OSError, ValueError):  # reported by the validation of the settings (SSLError is an OSError)
+    except OSError, ValueError:  # reported by the validation of the settings (SSLError is an OSError)
         return
     if error is not None and error.verify_code != CERTIFICATE_EXPIRED:
         yield Finding(explain_error(error.verify_code, error.verify_message, what=what, file=file, host=host))

@@ -1,7 +1,5 @@
 """Verification of a certificate by a TLS handshake, with explanations of the errors."""
 
-from __future__ import annotations
-
 import ssl
 from contextlib import suppress
 from typing import Final

@@ -1,7 +1,5 @@
 """Input of every check of `palaver doctor`: the settings, and the running node if there is one."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Mapping
 from pathlib import Path

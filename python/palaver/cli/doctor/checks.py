@@ -1,7 +1,5 @@
 """List of the checks of `palaver doctor`, with their timeouts and the order of the findings."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import chain
@@ -31,7 +29,6 @@ from palaver.cli.doctor import (
 )
 from palaver.cli.doctor.check_target import CheckTarget
 from palaver.cli.doctor.finding import Finding
-from palaver.timeouts import timeout_after
 
 Check = Callable[[CheckTarget], Awaitable[Iterable[Finding]]]
 
@@ -109,7 +106,7 @@ def worst_first(findings: Iterable[Finding]) -> list[Finding]:
 async def _run_check(name: str, check: Check, target: CheckTarget) -> list[Finding]:
     seconds = None if name in LOCAL_CHECKS else MAX_SEQUENTIAL_REQUESTS * target.timeout
     try:
-        async with timeout_after(seconds):
+        async with asyncio.timeout(seconds):
             return [*await check(target)]
     except DiskTimeoutError as error:
         return [Finding(f"{error}: check that disk, or its mount")]

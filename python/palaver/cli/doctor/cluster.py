@@ -1,7 +1,5 @@
 """Checks of the cluster before a start: credentials, reachable seeds, and the announced address."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Iterator, Sequence
@@ -25,7 +23,6 @@ from palaver.settings.addresses import host_addresses, url_host
 from palaver.settings.cluster_rules import parse_advertised
 from palaver.settings.remarks import explain_loopback_advertised, is_loopback_advertised
 from palaver.settings.tls import format_time
-from palaver.timeouts import timeout_after
 
 
 async def check(target: CheckTarget) -> list[Finding]:
@@ -179,7 +176,7 @@ async def reachable_seeds(seeds: Sequence[Address], seconds: float) -> list[Addr
 async def accepts_connection(host: str, port: int, seconds: float) -> bool:
     """Return whether an IP address accepts a TCP connection."""
     try:
-        async with timeout_after(seconds):
+        async with asyncio.timeout(seconds):
             _, writer = await asyncio.open_connection(host, port)
     except OSError:  # includes TimeoutError
         return False

@@ -1,7 +1,5 @@
 """Command `palaver doctor`: runs the checks of `palaver.cli.doctor` and prints their findings."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 from functools import partial

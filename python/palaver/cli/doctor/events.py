@@ -1,7 +1,5 @@
 """Check of events.nats: a reachable server with a stream for the events."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import TYPE_CHECKING, Final
 

@@ -1,7 +1,5 @@
 """Check of the limit for open files, since each client needs a file descriptor."""
 
-from __future__ import annotations
-
 import resource
 from collections.abc import Iterable, Iterator
 

@@ -1,7 +1,5 @@
 """Result type of the checks of `palaver doctor`."""
 
-from __future__ import annotations
-
 import ssl
 
 from msgspec import Struct

@@ -1,7 +1,6 @@
 """Check whether clients reach the running node at gateway.url, through proxies if there are any."""
 
-from __future__ import annotations
-
+import asyncio
 import socket
 import ssl
 from collections.abc import Iterable, Iterator
@@ -17,7 +16,6 @@ from palaver.cli.doctor.check_target import CheckTarget
 from palaver.cli.doctor.finding import Finding, judge_probe
 from palaver.gateway.handshake_advice import FORWARD_UPGRADE_HEADERS
 from palaver.settings.tls import CERTIFICATE_FILE as SELF_SIGNED_FILE
-from palaver.timeouts import timeout_after
 
 MAX_BODY_BYTES: Final = 64 * 1024
 """Size of the start of a response that is read, in bytes."""
@@ -46,7 +44,7 @@ async def check(target: CheckTarget) -> Iterable[Finding]:
     proxy, address = None, ""
     try:
         proxy = proxy_for(url)
-        async with timeout_after(target.timeout):
+        async with asyncio.timeout(target.timeout):
             # Behind a proxy, this machine may be unable to resolve outside names.
             address = "" if proxy else (await resolve_host(parts.hostname or "", 0))[0]
             running = target.running

@@ -1,7 +1,5 @@
 """Check for a second installation under palaver's former package name, whose removal by pip would delete shared files."""
 
-from __future__ import annotations
-
 from palaver.base.version import installed_twice
 from palaver.cli.doctor.check_target import CheckTarget
 from palaver.cli.doctor.finding import Finding, warning

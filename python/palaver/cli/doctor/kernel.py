@@ -1,7 +1,5 @@
 """Checks of kernel limits: the queue of new connections, and the receive buffer for gossip."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Check of the key sets in auth.jwks. Problems with auth.keys are reported by the validation of the settings."""
 
-from __future__ import annotations
-
 import asyncio
 from urllib.parse import urlsplit
 
@@ -13,7 +11,6 @@ from palaver.cli.doctor.check_target import CheckTarget
 from palaver.cli.doctor.finding import Finding
 from palaver.settings import AuthSettings
 from palaver.settings.addresses import redacted_source
-from palaver.timeouts import timeout_after
 
 
 async def check(target: CheckTarget) -> list[Finding]:
@@ -41,7 +38,7 @@ async def _key_set_error(auth: AuthSettings, seconds: float) -> str:
     url = urlsplit(auth.jwks[0])
     sets = KeySets(auth, lambda keys: None)
     try:
-        async with timeout_after(seconds):
+        async with asyncio.timeout(seconds):
             if url.hostname and proxy_for(auth.jwks[0]) is None:
                 # Checked first, because KeySets would wait for a slow name server.
                 await resolve_host(url.hostname, 443)

@@ -1,7 +1,6 @@
 """Checks of the media node: whether its port is available, and whether external clients can reach its addresses."""
 
-from __future__ import annotations
-
+import asyncio
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, cast
 from urllib.parse import urlsplit
@@ -17,7 +16,6 @@ from palaver.node.state_lock import LOCK_FILE
 from palaver.settings import MediaSettings
 from palaver.settings.addresses import is_private
 from palaver.signaling.ports import MediaEventListener
-from palaver.timeouts import timeout_after
 
 NO_EVENT_HANDLER: Final = cast("MediaEventListener", None)
 """Event handler for the trial media node, which never has a transport and so reports no events."""
@@ -76,9 +74,9 @@ async def _check_addresses(target: CheckTarget, media: MediaSettings) -> Iterabl
     if not url:
         return []
     try:
-        async with timeout_after(target.timeout):
+        async with asyncio.timeout(target.timeout):
             address, _ = await resolve_host(urlsplit(url).hostname or "", 443)
-    except (OSError, ValueError):  # reported by the check of gateway.url
+    except OSError, ValueError:  # reported by the check of gateway.url
         return []
     return check_reachability(url, address, media.advertise or media_addresses(media.addresses), media)
 

@@ -1,7 +1,5 @@
 """Checks that invitation links and WHIP's URL lead to the node, and that the side port is not public for the page's sake."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator
 from contextlib import suppress

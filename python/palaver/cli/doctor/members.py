@@ -1,7 +1,5 @@
 """Checks of a running node's cluster: reachability over UDP and TCP, versions, and clocks."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence

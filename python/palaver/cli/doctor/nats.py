@@ -1,7 +1,5 @@
 """Connection to the servers of cluster.nats or events.nats for their checks, and the check of cluster.nats before a start."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING
@@ -14,7 +12,6 @@ from palaver.cluster.links.port import NodeIncarnation
 from palaver.errors import StartError
 from palaver.settings import ClusterSettings
 from palaver.settings.nats import NatsConnectionSettings, NatsServer, parse_servers
-from palaver.timeouts import timeout_after
 
 if TYPE_CHECKING:
     from nats.aio.client import Client
@@ -52,7 +49,7 @@ async def check_servers(
 
     connecting = asyncio.create_task(stay_connected(access, "palaver doctor", run_check, record_failure), name=group)
     try:
-        async with timeout_after(seconds):
+        async with asyncio.timeout(seconds):
             return await findings
     except TimeoutError:
         if is_connected:

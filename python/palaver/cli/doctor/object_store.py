@@ -1,7 +1,5 @@
 """Check whether the store of recording.s3_bucket accepts uploads."""
 
-from __future__ import annotations
-
 from palaver.base.tasks import run_in_daemon_thread
 from palaver.cli.doctor.check_target import CheckTarget
 from palaver.cli.doctor.finding import Finding

@@ -1,7 +1,5 @@
 """Checks of allowed origins and trusted proxies, mainly from the settings."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 from urllib.parse import urlsplit

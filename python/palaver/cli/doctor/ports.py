@@ -1,7 +1,5 @@
 """Check whether a node can listen at its configured ports."""
 
-from __future__ import annotations
-
 import errno
 import socket
 

@@ -1,7 +1,5 @@
 """Checks of the state directory: exclusive use, write access, free space, protection of secrets, and readable files."""
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil
@@ -103,7 +101,7 @@ def _find_damage(path: Path) -> str | None:
         check_header(path)
         with open_read_only(path) as database:
             (state,) = database.execute("PRAGMA integrity_check(1)").fetchone()
-    except (OSError, sqlite3.OperationalError):  # a lock, or permissions, which have their own finding
+    except OSError, sqlite3.OperationalError:  # a lock, or permissions, which have their own finding
         return None
     except (sqlite3.DatabaseError, UnicodeDecodeError) as error:
         return str(error)

@@ -1,7 +1,5 @@
 """Check whether the collector at tracing.endpoint accepts spans."""
 
-from __future__ import annotations
-
 import ssl
 from http.client import HTTPException, InvalidURL
 from typing import Final
@@ -57,7 +55,7 @@ def _rejection_reason(endpoint: str, timeout: float) -> str:
             {"Authorization": authorization} if authorization else {}
         )
         reach(Request(url, b"", headers, method="POST"), timeout, trust).close()
-    except (ValueError, InvalidURL):
+    except ValueError, InvalidURL:
         return "the URL is invalid"
     except HTTPError as refused:
         refused.close()

@@ -3,8 +3,6 @@
 The checks send the same requests as clients: a binding (RFC 8489), and an allocation that is released immediately (RFC 8656).
 """
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 import time
@@ -22,7 +20,6 @@ from palaver.node.state_lock import LOCK_FILE
 from palaver.protocol.types import IceServer
 from palaver.settings import Settings
 from palaver.signaling.media import ice_servers
-from palaver.timeouts import timeout_after
 
 REFUSAL_SECONDS: Final = 0.3
 """Time to wait for an ICMP "port unreachable" in reply to a STUN request to a TURN server, in seconds.
@@ -92,7 +89,7 @@ async def _check_server(
 
     address = ("", server.port)
     try:
-        async with timeout_after(seconds):
+        async with asyncio.timeout(seconds):
             address = await resolve_host(server.host, server.port)
             if not server.is_turn:
                 await run_in_daemon_thread(request_binding, address, seconds)

@@ -1,7 +1,5 @@
 """Checks of the application servers in auth.ask (join authorization) and webhooks.urls: reachability and last failure."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Iterable
@@ -12,7 +10,6 @@ from palaver.base.net.outgoing import open_tunnel, port_of, proxy_for, through
 from palaver.base.tasks import run_in_daemon_thread
 from palaver.cli.doctor.check_target import CheckTarget
 from palaver.cli.doctor.finding import Finding
-from palaver.timeouts import timeout_after
 
 
 async def check(target: CheckTarget) -> list[Finding]:
@@ -69,7 +66,7 @@ async def _connection_problem(target: CheckTarget, url: str) -> str:
             connect = partial(open_tunnel, proxy, host, port, seconds)
         else:  # the proxy only connects to the server for a real request, or with the node's credentials
             connect = partial(socket.create_connection, (proxy.host, proxy.port), seconds)
-        async with timeout_after(seconds):  # needed because name resolution has no timeout of its own
+        async with asyncio.timeout(seconds):  # needed because name resolution has no timeout of its own
             await run_in_daemon_thread(lambda: connect().close())
     except OSError as error:  # includes TimeoutError
         reason = error.strerror or str(error) or f"no answer within {seconds:g} s"

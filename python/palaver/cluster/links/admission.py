@@ -1,7 +1,5 @@
 """Admission of nodes outside the gossip engine: for links, and for identity queries."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Container
 from functools import lru_cache, partial

@@ -5,13 +5,11 @@ HandshakeProof. Greetings are signed (docs/internals/pairwise-links.md), proofs 
 versions can add fields; a receiver must check `version` first.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 import socket
 from collections.abc import Awaitable, Callable, Container
-from typing import Final, TypeVar
+from typing import Final
 
 from msgspec import DecodeError, Struct
 from msgspec.msgpack import decode, encode
@@ -28,8 +26,6 @@ VERSION: Final = 1
 MAX_GREETING_BYTES: Final = 4096
 LENGTH_BYTES: Final = 4
 """Size of the length prefix (little-endian) of handshake messages and all later packets, in bytes."""
-
-T = TypeVar("T")
 
 
 class Greeting(Struct):
@@ -188,7 +184,7 @@ def configure_socket(connection: socket.socket) -> None:
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
 
 
-def _decode(data: bytes, kind: type[T]) -> T:
+def _decode[T](data: bytes, kind: type[T]) -> T:
     try:
         return decode(data, type=kind)
     except DecodeError as error:

@@ -12,8 +12,6 @@ changes nothing at its receiver. Over TCP, a query takes the place of a link's G
 | refusal | a node that does not admit the sender | the sender, over TCP | has the reason; unsigned, like gossip's notice |
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 import secrets
@@ -35,7 +33,6 @@ from palaver.cluster.membership.bootstrap import Address
 from palaver.cluster.membership.credential_keeper import NodeCredentialManager
 from palaver.core import CoreError, PairwiseLinks
 from palaver.settings.groups import ClusterSettings
-from palaver.timeouts import timeout_after
 
 ANSWER_PREFIX: Final = b"palaver identity answer v1\0"
 REFUSAL_PREFIX: Final = b"palaver identity refusal v1\0"
@@ -195,7 +192,7 @@ class IdentityQueries:
         try:
             message = decode(signed.removeprefix(prefix), type=_Message)
             key = PairwiseLinks.greeter(message.greeting.hello, cluster=self._keeper.cluster)
-        except (CoreError, DecodeError, UnicodeDecodeError, RecursionError):
+        except CoreError, DecodeError, UnicodeDecodeError, RecursionError:
             return None
         return message if keys.verify_signature(signed, signature, key) else None
 
@@ -205,8 +202,8 @@ async def _exchange(address: Address, query: bytes) -> bytes:
     family = socket.AF_INET6 if ":" in address[0] else socket.AF_INET
     with suppress(OSError, CoreError), socket.socket(family) as connection:  # TimeoutError is an OSError
         configure_socket(connection)
-        async with timeout_after(CONNECT_SECONDS):
+        async with asyncio.timeout(CONNECT_SECONDS):
             await asyncio.get_running_loop().sock_connect(connection, address)
-        async with timeout_after(ANSWER_SECONDS):
+        async with asyncio.timeout(ANSWER_SECONDS):
             return await exchange_query(connection, query)
     return b""

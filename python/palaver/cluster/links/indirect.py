@@ -9,8 +9,6 @@ The member with the smaller id opens the indirect link: it sends a "hello" throu
 route that works. The other member can only request an indirect link, also by a "hello".
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Iterable
 from itertools import count

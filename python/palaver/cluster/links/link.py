@@ -4,8 +4,6 @@ Between workers, each direction continues in a *ring* of shared memory. Replica 
 which reads them with its next heartbeat, and to their end before the link ends. The sockets then only show the end of a process.
 """
 
-from __future__ import annotations
-
 import asyncio
 import mmap
 import os
@@ -204,7 +202,7 @@ class Link:
         """Detect the end of the outgoing connection, on which the other side never sends data."""
         try:
             self._out.recv(1)
-        except (BlockingIOError, InterruptedError):
+        except BlockingIOError, InterruptedError:
             return
         except OSError:
             pass

@@ -7,8 +7,6 @@ as if they had never been dormant. docs/internals/pairwise-links.md has the argu
 Silence is counted in *ticks* of HEARTBEAT_SECONDS, so that a stall of this process ends no link.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Callable

@@ -1,12 +1,10 @@
 """Open links of this process and their traffic counters."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import Counter
 from collections.abc import Callable
-from typing import Final, Generic, ParamSpec, Protocol, TypeVar
+from typing import Final, Protocol
 
 from palaver.cluster.links.port import LinkListener, LinkTrafficStats, NodeIncarnation
 
@@ -25,11 +23,7 @@ class OpenLink(Protocol):
     def figures(self) -> LinkTrafficStats: ...
 
 
-L = TypeVar("L", bound=OpenLink)
-P = ParamSpec("P")
-
-
-class OpenLinks(Generic[L]):
+class OpenLinks[L: OpenLink]:
     """Base class of the links over TCP and over NATS: the table of open links, and their traffic counters."""
 
     def __init__(self, me: NodeIncarnation, max_waiting: int) -> None:
@@ -79,7 +73,7 @@ class OpenLinks(Generic[L]):
         self._closed_totals.update({name: getattr(traffic, name) for name in TOTALED_COUNTERS})
         log.info("a link was closed: %s", link.end_reason, extra={"member": link.member.node})
 
-    def _notify(self, call: Callable[P, None], *args: P.args, **kwargs: P.kwargs) -> None:
+    def _notify[**P](self, call: Callable[P, None], *args: P.args, **kwargs: P.kwargs) -> None:
         try:
             call(*args, **kwargs)
         except Exception:  # an error with one member must not break the links with others

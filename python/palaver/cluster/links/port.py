@@ -3,8 +3,6 @@
 Implemented over TCP, over NATS, and in memory for tests. One test suite covers all implementations.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, Protocol
 

@@ -7,8 +7,6 @@
 The node with the smaller id connects, and reconnects after a failure.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math
@@ -42,7 +40,6 @@ from palaver.cluster.membership.member import ClusterMember
 from palaver.core import CoreError, Status, events
 from palaver.native import EncryptedLinkPipe
 from palaver.observe import member_names
-from palaver.timeouts import timeout_after
 
 log = logging.getLogger(__name__)
 
@@ -328,7 +325,7 @@ class ClusterLinks(OpenLinks[Link]):
         link_connection = None
         try:
             configure_socket(connection)
-            async with timeout_after(HANDSHAKE_SECONDS):
+            async with asyncio.timeout(HANDSHAKE_SECONDS):
                 link_connection = await self.handshaker.accept(connection, self._admit)
         except (OSError, CoreError) as error:  # TimeoutError is an OSError
             log.debug("the handshake of a link failed: %s", error)
@@ -472,7 +469,7 @@ class Dialler:
         while True:
             self._retry_now.clear()
             try:
-                async with timeout_after(HANDSHAKE_SECONDS):
+                async with asyncio.timeout(HANDSHAKE_SECONDS):
                     link = await self._dial()
             except (OSError, CoreError) as error:  # TimeoutError is an OSError
                 log.debug("no link to a member yet: %s", error, extra={"member": self._node})
@@ -485,7 +482,7 @@ class Dialler:
                 if loop.time() - opened_at > MAX_RETRY_SECONDS:
                     backoff = MIN_RETRY_SECONDS
             with suppress(TimeoutError):
-                async with timeout_after(backoff * random.uniform(0.5, 1.0)):
+                async with asyncio.timeout(backoff * random.uniform(0.5, 1.0)):
                     await self._retry_now.wait()
                 backoff = MIN_RETRY_SECONDS
             backoff = min(2 * backoff, MAX_RETRY_SECONDS)

@@ -4,8 +4,6 @@ Gossip drops the packets of a node with a lapsed ticket or a wrong clock, so tha
 shows both sides that the other one runs, and whether its ticket has been renewed. A healthy cluster sends no queries.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Iterable

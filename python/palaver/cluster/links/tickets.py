@@ -12,8 +12,6 @@ A ticket has *lapsed* if it has expired, or if no trusted key of an authority ha
 The last row keeps the calls of a cluster whose tickets have all expired, without admitting the holders of older tickets.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from typing import Final, Literal
@@ -126,7 +124,7 @@ class TicketGate:
             greeting = decode(payload, type=Greeting) if payload else None
             if greeting is not None and self.admission.sender_of(greeting) != process:
                 return False
-        except (CoreError, DecodeError, UnicodeDecodeError):
+        except CoreError, DecodeError, UnicodeDecodeError:
             return False
         if self.refusal_reason(process, greeting) is not None:
             return False

@@ -3,14 +3,12 @@
 The authority has its own directory. Whoever can read it can admit members, so keep it on one machine, or offline.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import wraps
 from pathlib import Path
-from typing import Concatenate, Final, Literal, ParamSpec, TypeVar
+from typing import Concatenate, Final, Literal
 
 import msgspec
 from msgspec import UNSET, Struct, UnsetType
@@ -34,9 +32,6 @@ as many banned nodes."""
 MAX_NAME_CHARACTERS: Final = 256
 """Maximum length of a node's name in the ledger, in characters."""
 KeyState = Literal["active", "retiring", "revoked"]
-
-P = ParamSpec("P")
-R = TypeVar("R")
 
 
 class AuthorityKey(Struct, frozen=True, rename="camel"):
@@ -77,7 +72,7 @@ class AuthorityState(Struct, frozen=True, rename="camel"):
     nodes: tuple[AdmittedNode, ...] = ()
 
 
-def _changes_ledger(method: Callable[Concatenate[Authority, P], R]) -> Callable[Concatenate[Authority, P], R]:
+def _changes_ledger[**P, R](method: Callable[Concatenate[Authority, P], R]) -> Callable[Concatenate[Authority, P], R]:
     """Decorate a method that changes the authority's stored state (ledger): lock the directory and reload the state first."""
 
     @wraps(method)

@@ -1,7 +1,5 @@
 """Seeds of a node, resolved from names and files, and its gossip interval."""
 
-from __future__ import annotations
-
 import ipaddress
 import socket
 from collections.abc import Callable, Iterable

@@ -3,8 +3,6 @@
 The nodes run only in calls of `gossip_round`. Real nodes run in the background instead (palaver.cluster.membership.member).
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any, Final

@@ -1,7 +1,5 @@
 """Credentials of a node and its admission rules, from settings, an invitation, and later signed updates of an authority."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time
@@ -9,7 +7,7 @@ from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, Final, Literal, TypeVar
+from typing import Any, Final, Literal
 
 from msgspec.structs import replace
 
@@ -26,7 +24,6 @@ from palaver.errors import SettingsError
 from palaver.settings.groups import ClusterSettings
 
 _log = logging.getLogger(__name__)
-T = TypeVar("T")
 
 RENEWAL_FILE: Final = "invitation"
 """Name of the file in the state directory from which a start or a reload takes a newer ticket. The variables of a container
@@ -169,7 +166,7 @@ class NodeCredentialManager:
     def is_storing(self) -> bool:
         return self._queued > 0
 
-    def run_on_thread(self, store: Callable[[], T], apply: Callable[[T], None]) -> asyncio.Future[None]:
+    def run_on_thread[T](self, store: Callable[[], T], apply: Callable[[T], None]) -> asyncio.Future[None]:
         """Call `store` on a thread, after all earlier calls, and then `apply` with its result on the event loop.
 
         The future gets the exception of either, or SettingsError if too many notices wait. Cancelling it stops nothing.

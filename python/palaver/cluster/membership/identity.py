@@ -1,7 +1,5 @@
 """Key and credentials of a node, stored in `<state directory>/cluster`."""
 
-from __future__ import annotations
-
 import logging
 import socket
 import time

@@ -13,8 +13,6 @@ authority has signed. The first worker has the node's key, and the other keys ar
 secret, and the authority renews and bans all its keys together.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import hmac
@@ -136,7 +134,7 @@ def read_invitation(text: str) -> Invitation:
     try:
         data = base64.b64decode(encoded + "=" * (-len(encoded) % 4), altchars=b"-_", validate=True)
         invitation = msgspec.msgpack.decode(data, type=Invitation)
-    except (binascii.Error, ValueError, msgspec.MsgspecError):
+    except binascii.Error, ValueError, msgspec.MsgspecError:
         raise SettingsError("the invitation is damaged: copy the whole token") from None
     tickets = invitation.worker_tickets | {invitation.public_key: invitation.ticket}
     key_sizes = {*map(len, tickets), *map(len, invitation.authorities)}

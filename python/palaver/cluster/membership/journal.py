@@ -1,7 +1,5 @@
 """Journal of recent cluster events, for monitoring, and the entries that each event has in the journal and the log."""
 
-from __future__ import annotations
-
 import logging
 from collections import deque
 from collections.abc import Iterator, Mapping

@@ -1,7 +1,5 @@
 """Membership commands of a node: join by seeds, leave, remove an unreachable member, and broadcast."""
 
-from __future__ import annotations
-
 from palaver.base.net.host_and_port import parse_seed, url_host
 from palaver.cluster.membership.bootstrap import MAX_SEEDS, Address, check_address
 from palaver.cluster.membership.cluster import LATEST, Cluster, find_node

@@ -4,8 +4,6 @@ The native driver runs the gossip protocol in its own thread, so that the Python
 passes the driver's events to the event loop, and tells the driver that the loop is alive. Call everything on the event loop.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time
@@ -14,7 +12,7 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 from msgspec import Struct
 
@@ -36,7 +34,6 @@ from palaver.errors import StartError
 from palaver.observe import MetricsTracker, member_names
 from palaver.settings.cluster_rules import parse_advertised
 from palaver.settings.groups import ClusterSettings
-from palaver.timeouts import timeout_after
 
 log = logging.getLogger(__name__)
 
@@ -53,7 +50,6 @@ MEMBERS_PER_SECOND: Final = 1_000
 
 Broadcast = Callable[[str, bytes], None]
 Watcher = Callable[[events.Event], None]
-T = TypeVar("T")
 
 
 class Vitals(Struct, frozen=True):
@@ -282,7 +278,7 @@ class ClusterMember:
         status = "unreachable" if is_lost else member.proven_status
         return member if status == member.status else replace(member, status=status)
 
-    def _query_driver(self, query: Callable[[], T], default: T) -> T:
+    def _query_driver[T](self, query: Callable[[], T], default: T) -> T:
         """Return the result of a call to the native driver, or `default` if this node is not a member."""
         if self.is_member:
             # StoppedError: the driver has stopped itself, and its event has not been processed yet.
@@ -356,7 +352,7 @@ class ClusterMember:
         self._stop_tasks()
         # The driver may have stopped itself. It also waits for its last write, as `close` will again.
         with suppress(StoppedError, TimeoutError):
-            async with timeout_after(self.settings.leave_seconds + LAST_WRITE_SECONDS):
+            async with asyncio.timeout(self.settings.leave_seconds + LAST_WRITE_SECONDS):
                 await run_in_daemon_thread(self.manager.leave, timeout=self.settings.leave_seconds)
         self._handle_events()
         return self._acknowledged

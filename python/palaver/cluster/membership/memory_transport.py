@@ -1,7 +1,5 @@
 """In-memory transport of datagrams between nodes of one process, for tests and embedding."""
 
-from __future__ import annotations
-
 from itertools import count
 from weakref import WeakValueDictionary
 

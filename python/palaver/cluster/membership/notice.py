@@ -3,8 +3,6 @@
 Notices are sent as application broadcasts. Any member can forward one, because only its signature decides whether it is valid.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Removal of a node's own addresses from its seeds."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from palaver.base.net.outgoing import is_loopback

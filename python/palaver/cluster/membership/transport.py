@@ -4,8 +4,6 @@ Datagrams can be lost, duplicated or reordered, but are never truncated. They ar
 (PairwiseLinks) or sign them (GossipEnvelope). A larger payload travels in acknowledged fragments (go-back-N).
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 import struct
@@ -17,7 +15,6 @@ from typing import Any, Final, Protocol, Self
 from palaver.core import CoreError, GossipMessage
 from palaver.core.payloads import MARKER, decode_payload, encode_payload
 from palaver.errors import PalaverError
-from palaver.timeouts import timeout_after
 
 MAX_PAYLOAD_BYTES: Final = 1_200
 """Maximum size of a datagram, in bytes: the minimum MTU of IPv6, 1,280, minus headers (RFC 8200 § 5)."""
@@ -192,7 +189,7 @@ class DatagramTransport:
                     header = _HEADER.pack(_LAST if offset == window[-1] else _FRAGMENT, transfer, len(data), offset)
                     self._send_datagram(to_node_id, header + data[offset : offset + step])
                 with suppress(TimeoutError):
-                    async with timeout_after(RETRY_SECONDS):
+                    async with asyncio.timeout(RETRY_SECONDS):
                         await peer.answered.wait()
                 failures = 0 if peer.acknowledged[transfer] > start else failures + 1
 

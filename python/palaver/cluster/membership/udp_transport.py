@@ -1,7 +1,5 @@
 """Transport of datagrams between nodes over a UDP socket of the event loop."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import socket as sockets

@@ -1,7 +1,5 @@
 """Secret that all processes of one user share on a machine, so that they can recognize each other without any setting."""
 
-from __future__ import annotations
-
 import hmac
 import os
 import stat

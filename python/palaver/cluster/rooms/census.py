@@ -16,14 +16,12 @@ A round costs up to one claim to all by each member. A large cluster therefore *
 loss until it has made that many claims, or its view has been stable for a while. Claims ask all members meanwhile.
 """
 
-from __future__ import annotations
-
 import hashlib
 import math
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
-from typing import Final, TypeVar
+from typing import Final
 
 from palaver.cluster.links.port import Links, NodeIncarnation
 from palaver.cluster.rooms import wire
@@ -42,8 +40,6 @@ POSTPONE_SECONDS_PER_LINK: Final = 0.004
 """Time for which a round is postponed, for each link of the cluster, in seconds."""
 MAX_POSTPONE_SECONDS: Final = 45.0
 """Maximum time for which a round is postponed, in seconds: longer than a drain, and shorter than REFRESH_SECONDS."""
-
-M = TypeVar("M", bound=wire.Message)
 
 
 @dataclass(eq=False, repr=False)
@@ -252,7 +248,9 @@ class RoomCensus:
             omitted = [position for position, member in enumerate(view) if member not in current.owed]
             self._send(view[0], wire.CensusSummary(current.number, omitted, self.sessions.epoch), self.handle_summary)
 
-    def _send(self, to: NodeIncarnation, message: M, handle: Callable[[NodeIncarnation, M], None]) -> None:
+    def _send[M: wire.Message](
+        self, to: NodeIncarnation, message: M, handle: Callable[[NodeIncarnation, M], None]
+    ) -> None:
         """Send a message to a member, or pass it to `handle` if that member is this node."""
         if to == self.links.me:
             handle(to, message)

@@ -4,8 +4,6 @@ The native core reads these from a link and writes them to a link without Python
 RemoteClients, ClientProxies).
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any
 

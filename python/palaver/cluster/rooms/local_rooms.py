@@ -1,7 +1,5 @@
 """Rooms that this node owns: their takeover, their successors, and their handover when the node drains or is full."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import partial

@@ -1,7 +1,5 @@
 """Requests to the node that owns a room, on behalf of an operator or a client. This module does not interpret their content."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial

@@ -13,8 +13,6 @@ A *routed* client may have come through a load balancer that sends all clients o
 tests/soak/rooms.py checks the rules with thousands of random histories of nodes that are killed, frozen or isolated.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass, field
 from typing import Final, Protocol

@@ -4,8 +4,6 @@ Each choice sorts the nodes into classes, and rendezvous hashing picks one node 
 preferences: nodes may disagree about them, and `Ownership` still lets one node win.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping
 
 from palaver.cluster.rooms.wire import NodeStatus

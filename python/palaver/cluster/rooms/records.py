@@ -8,11 +8,9 @@ The workers of a machine share one file. A worker writes its own records, and th
 machines. Every other worker writes a record only if it is still missing in the file after STAND_IN_SECONDS.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
-from typing import Final, Generic
+from typing import Final
 
 import msgspec
 
@@ -20,7 +18,7 @@ from palaver.cluster.links.port import Links, NodeIncarnation
 from palaver.cluster.rooms import wire
 from palaver.records.bans import BanRecord
 from palaver.records.cluster_clock import MAX_CLOCK_SKEW_SECONDS
-from palaver.records.replicated_store import R, ReplicatedEntryStore, ReplicatedStore, VersionedEntry
+from palaver.records.replicated_store import ReplicatedEntryStore, ReplicatedRecord, ReplicatedStore, VersionedEntry
 from palaver.signaling.plane import SignalingPlane
 
 log = logging.getLogger(__name__)
@@ -42,7 +40,7 @@ PIECE_BYTES: Final = 64 * 1024
 IsSibling = Callable[[NodeIncarnation], bool]
 
 
-class RecordSync(Generic[R]):
+class RecordSync[R: ReplicatedRecord]:
     """Anti-entropy protocol that keeps one kind of records, such as bans, equal on all nodes.
 
     `clock` returns monotonic seconds. `is_sibling` returns whether a member shares this node's file. A subclass supplies the
@@ -177,7 +175,7 @@ class RecordSync(Generic[R]):
         self._links.send(member, wire.encode(self._sums_message(self._digests.sums())))
 
 
-def decode_known(records: Iterable[bytes], kind: type[R]) -> Iterator[R]:
+def decode_known[R](records: Iterable[bytes], kind: type[R]) -> Iterator[R]:
     """Decode records and skip kinds that a newer release introduced."""
     for record in records:
         try:
@@ -186,7 +184,7 @@ def decode_known(records: Iterable[bytes], kind: type[R]) -> Iterator[R]:
             continue
 
 
-def _pieces(records: Iterable[R]) -> Iterator[list[bytes]]:
+def _pieces(records: Iterable[ReplicatedRecord]) -> Iterator[list[bytes]]:
     """Yield encoded records in pieces of about PIECE_BYTES. There is at least one piece, which may be empty."""
     piece: list[bytes] = []
     size = 0

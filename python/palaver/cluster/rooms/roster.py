@@ -1,7 +1,5 @@
 """Members that this node has links with, and the conditions under which this node may own rooms."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass

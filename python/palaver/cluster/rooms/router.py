@@ -12,8 +12,6 @@ After a stall of this process, other nodes may own its rooms. All messages from 
 wait until all members have answered.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial

@@ -1,7 +1,5 @@
 """Aftermath of a change of owner: orphaned replicas, joins during a partition, the merge after one, and the log of takeovers."""
 
-from __future__ import annotations
-
 import logging
 from collections import deque
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Identity of a cluster, its list of voters, and the rule by which the leader chooses them."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence, Set
 from typing import Final, NamedTuple

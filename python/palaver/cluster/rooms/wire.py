@@ -3,8 +3,6 @@
 Later releases may append fields with default values. Unknown messages are skipped.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, ClassVar, Final, Literal, Union
 

@@ -1,7 +1,5 @@
 """HTTP routes through which LiveKit clients join rooms, and the join requests in their URLs."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import math

@@ -3,8 +3,6 @@
 A LiveKit dispatch corresponds to one job of a room. Each method calls the admin API, which forwards to the room's owner.
 """
 
-from __future__ import annotations
-
 from livekit.protocol import agent_dispatch as api
 from livekit.protocol.agent import JS_FAILED, JS_PENDING, JS_RUNNING, JT_ROOM, Job, JobState
 from livekit.protocol.models import Room

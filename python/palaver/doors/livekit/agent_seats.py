@@ -1,7 +1,5 @@
 """Internal admin operations with which the node of a LiveKit agent or worker reaches the job at the owner of its room."""
 
-from __future__ import annotations
-
 import logging
 import time
 from collections.abc import Mapping

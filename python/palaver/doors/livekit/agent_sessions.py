@@ -1,7 +1,5 @@
 """Capture of the chat history that LiveKit agents send over data channels, so that a replacement agent can continue it."""
 
-from __future__ import annotations
-
 import zlib
 from itertools import accumulate
 from typing import Final
@@ -152,7 +150,7 @@ class _TimedWords(msgspec.Struct):
 def _words_of(chunk: bytes) -> str:
     try:
         return msgspec.json.decode(chunk, type=_TimedWords).text
-    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+    except msgspec.DecodeError, UnicodeDecodeError, RecursionError:
         return chunk.decode(errors="ignore")
 
 

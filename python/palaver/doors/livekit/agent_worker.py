@@ -17,8 +17,6 @@ requests. The SDK needs seconds to start the process of an accepted job. Meanwhi
 holds the agent's seat, so that no other worker gets the job. The process then resumes that client's session.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math
@@ -68,7 +66,6 @@ from palaver.rooms.reserved import REGISTRY
 from palaver.rooms.rights import WorkerClaim
 from palaver.signaling.plane import SignalingPlane
 from palaver.signaling.ports import GOING_AWAY
-from palaver.timeouts import timeout_after
 
 log = logging.getLogger(__name__)
 
@@ -353,7 +350,7 @@ class AgentWorker(ClientEventListener):
         answer = self._answers[id] = asyncio.get_running_loop().create_future()
         try:
             self._send(availability=agent.AvailabilityRequest(job=job, resuming=offer.attempt > 1))
-            async with timeout_after(ANSWER_SECONDS):
+            async with asyncio.timeout(ANSWER_SECONDS):
                 response = await answer
         except TimeoutError:
             log.info("an agent worker does not answer", extra=self._log_fields | {"job": offer.job})

@@ -1,7 +1,5 @@
 """Data packets of viewers in a room with an audience: their budget, and the listing of their senders."""
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Callable
 from dataclasses import dataclass, field

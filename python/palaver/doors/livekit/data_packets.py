@@ -4,8 +4,6 @@ Packets travel over data channels from the sender to the node that owns the room
 packets are converted to and from messages of the signaling protocol, for participants with other clients.
 """
 
-from __future__ import annotations
-
 import logging
 from collections import OrderedDict
 from collections.abc import Callable, Collection

@@ -1,7 +1,5 @@
 """Request of a resuming LiveKit client for the reliable data packets that it has missed."""
 
-from __future__ import annotations
-
 import logging
 
 from livekit.protocol import rtc

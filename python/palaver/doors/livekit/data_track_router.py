@@ -4,8 +4,6 @@ The publisher and each subscriber number a track with a handle of their own, whi
 ids of the producer and its consumers, so rights, replication and takeovers need nothing beyond those of other producers.
 """
 
-from __future__ import annotations
-
 import base64
 import re
 import secrets
@@ -63,7 +61,7 @@ def describe_data_track(producer: ProducerInfo | OwnProducerInfo | ProducerAdded
         return None
     try:
         info = DataTrackInfo.FromString(base64.b64decode(producer.metadata))
-    except (ValueError, DecodeError):
+    except ValueError, DecodeError:
         return None
     info.sid, info.pub_handle = producer.id, handle
     info.encryption = Encryption.GCM if producer.encrypted else Encryption.NONE

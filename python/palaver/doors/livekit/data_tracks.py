@@ -1,7 +1,5 @@
 """Data tracks that one LiveKit client publishes and subscribes to, as requests for producers and consumers."""
 
-from __future__ import annotations
-
 import asyncio
 import zlib
 from collections.abc import Callable

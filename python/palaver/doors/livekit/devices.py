@@ -1,7 +1,5 @@
 """Browsers and devices that need special treatment. LiveKit's SDKs rely on the server to recognize them."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -4,8 +4,6 @@ An egress is a recording with a mix (protocol/mixes.py). Each method calls the a
 participants, single tracks and streams are not implemented, and neither is UpdateLayout.
 """
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from typing import Final
 

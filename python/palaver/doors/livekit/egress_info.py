@@ -3,8 +3,6 @@
 The result is in Protobuf's JSON, so that a node which only sends webhooks need not load LiveKit's Protobuf messages.
 """
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from typing import Any, Final
 

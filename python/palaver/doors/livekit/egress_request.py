@@ -3,8 +3,6 @@
 request_fields.py refuses the fields that are never supported. This module refuses unsupported values.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """Ids of participants, tracks and rooms in LiveKit's messages. Each id has a prefix for its type."""
 
-from __future__ import annotations
-
 from functools import lru_cache
 from urllib.parse import quote, unquote
 

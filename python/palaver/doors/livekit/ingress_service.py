@@ -1,7 +1,5 @@
 """LiveKit's Ingress service, with which an application's server manages the stream keys of WHIP encoders."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from itertools import islice

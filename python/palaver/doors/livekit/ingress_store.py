@@ -1,7 +1,5 @@
 """Stored ingresses, each a stream key with which a WHIP encoder publishes as a configured participant."""
 
-from __future__ import annotations
-
 import hmac
 import re
 import secrets

@@ -1,7 +1,5 @@
 """Tracks and codecs in the offers and answers of LiveKit clients."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping

@@ -1,7 +1,5 @@
 """Messages that take a LiveKit client to another room."""
 
-from __future__ import annotations
-
 from livekit.protocol.models import DisconnectReason, Room
 from livekit.protocol.rtc import LeaveRequest, RoomMovedResponse, SignalResponse
 

@@ -1,8 +1,6 @@
 """Parsing of Protobuf messages from LiveKit clients and servers, with limits on their nesting and their number of fields."""
 
-from __future__ import annotations
-
-from typing import Final, TypeVar, cast
+from typing import Final, cast
 
 from google.protobuf import json_format
 from google.protobuf.descriptor import Descriptor
@@ -10,8 +8,6 @@ from google.protobuf.message import DecodeError, Message
 
 from palaver.protocol.codec import MAX_NESTING, json_nests_deeper
 from palaver.protocol.errors import ProtocolError
-
-M = TypeVar("M", bound=Message)
 
 MAX_FIELDS: Final = 10_000
 """Maximum number of fields and list elements in one message, at all levels together. A field may take only two bytes, but a
@@ -24,16 +20,16 @@ _FIXED_BYTES: Final = {1: 8, 5: 4}
 """Size of a value by wire type. The wire types of groups are missing, because LiveKit's messages have none."""
 
 
-def parse_protobuf(kind: type[M], data: bytes) -> tuple[M, int]:
+def parse_protobuf[M: Message](kind: type[M], data: bytes) -> tuple[M, int]:
     """Return a message and its number of fields. Raise ProtocolError too_large or parse_error."""
     try:
         fields = _count_fields(cast(Descriptor, kind.DESCRIPTOR), data)
         return kind.FromString(data), fields
-    except (DecodeError, IndexError):
+    except DecodeError, IndexError:
         raise ProtocolError("parse_error", f"the data is not a valid {kind.DESCRIPTOR.name}") from None
 
 
-def parse_json(kind: type[M], data: bytes) -> tuple[M, int]:
+def parse_json[M: Message](kind: type[M], data: bytes) -> tuple[M, int]:
     """Return a message from its JSON form, and its number of fields. Raise ProtocolError too_large or parse_error."""
     fields = _count_json_values(data)
     if fields > MAX_JSON_FIELDS:

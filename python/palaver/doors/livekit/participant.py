@@ -1,7 +1,5 @@
 """LiveKit client in a room. Translates the client's requests to the signaling protocol, and events to LiveKit's messages."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -1,7 +1,5 @@
 """Tracks that a LiveKit client publishes, from their announcement with `add_track` to their producers."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -4,8 +4,6 @@ An open data channel loses nothing, even while its client resumes: SCTP continue
 times when a client cannot take packets. They wait in a backlog, and a client whose backlog is lost must join again.
 """
 
-from __future__ import annotations
-
 import logging
 from collections import deque
 from collections.abc import Collection, Iterable, Mapping

@@ -3,8 +3,6 @@
 A field that a newer livekit-protocol adds to one of these messages is refused until the table names it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 

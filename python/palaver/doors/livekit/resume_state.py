@@ -1,10 +1,8 @@
 """Resume state of a LiveKit client. The state travels in the client's token, so that any node can resume the session."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Iterable, Mapping
-from typing import Annotated, Final, TypeVar
+from typing import Annotated, Final
 
 import msgspec
 from msgspec import Meta, Struct
@@ -23,7 +21,6 @@ MAX_SIGNED_BYTES: Final = 4096
 MAX_ANNOUNCED: Final = 32
 """Maximum number of tracks that a client has announced but not offered yet. The oldest ones are forgotten first."""
 
-T = TypeVar("T")
 
 ResumeCounter = Annotated[int, Meta(ge=0, le=2**31)]
 """Counter in a client's resume state, bounded so that it still fits LiveKit's 32-bit fields after a resume adds to it."""
@@ -53,7 +50,7 @@ class ResumeState(Struct, frozen=True, array_like=True):
     """Producers to which the server API has subscribed (True) or unsubscribed the client, truncated to MAX_LIST_BYTES."""
 
 
-def fit_into_token(items: Iterable[T]) -> tuple[T, ...]:
+def fit_into_token[T](items: Iterable[T]) -> tuple[T, ...]:
     """Return as many leading `items` as fit into MAX_LIST_BYTES, for a list in the resume state that a client's token carries."""
     fitting, size = [], 0
     for item in items:
@@ -89,7 +86,7 @@ def split_resume_state(token: str) -> tuple[str, ResumeState | None]:
     try:
         packed = base64.urlsafe_b64decode(text + "=" * (-len(text) % 4))
         return jwt, msgspec.msgpack.decode(packed, type=ResumeState)
-    except (ValueError, msgspec.DecodeError, RecursionError):
+    except ValueError, msgspec.DecodeError, RecursionError:
         return jwt, None
 
 

@@ -4,10 +4,8 @@ Each method calls the admin API, which forwards the request to the node that own
 token. The owner applies the rules for roles and ranks to the token's holder (admin/callers.py).
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 from livekit.protocol import room as api
@@ -37,8 +35,6 @@ from palaver.protocol.types import LIVEKIT_METADATA
 from palaver.rooms.reserved import REGISTRY
 from palaver.rooms.rights import Claims, RoleDemotions, is_moderator
 from palaver.signaling.plane import SignalingPlane
-
-T = TypeVar("T")
 
 PAGE_PARTICIPANTS: Final = 200
 """Number of participants that a room's owner describes in one turn of its event loop."""
@@ -80,7 +76,7 @@ class AdminApiClient:
         """Create the client. `administer` executes an admin operation at the node that owns the room."""
         self._administer = administer
 
-    async def call(
+    async def call[T](
         self,
         operation: str,
         result: type[T] = dict,  # type: ignore[assignment]

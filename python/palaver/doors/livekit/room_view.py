@@ -1,7 +1,5 @@
 """State of a room in LiveKit's terms, kept up to date by the events of the signaling protocol."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
 

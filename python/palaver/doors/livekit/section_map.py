@@ -4,8 +4,6 @@ With one peer connection, which both publishes and receives, only the client mak
 needs an answer that names the track, so the node requests an offer whenever the last answer is outdated.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Mapping
 from typing import Final, NamedTuple

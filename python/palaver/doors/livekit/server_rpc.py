@@ -4,8 +4,6 @@ The node that owns the room sends the request on the participant's data channel,
 last longer than a request between nodes, so the node that has the HTTP request polls the owner for the outcome.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -30,7 +28,6 @@ from palaver.rooms.rights import Claims
 from palaver.rooms.timers import Timer
 from palaver.signaling.administration import OPERATOR
 from palaver.signaling.plane import SignalingPlane
-from palaver.timeouts import timeout_after
 
 MAX_PAYLOAD_BYTES: Final = 15 * 1024
 """Maximum size of a request's payload, in bytes, as at LiveKit's server."""
@@ -158,7 +155,7 @@ class ServerRpc:
         if call is None:
             raise ProtocolError("unavailable", "the room has moved to another node during the call")
         with suppress(TimeoutError):
-            async with timeout_after(min(POLL_SECONDS, call.deadline - self._sessions.now())):
+            async with asyncio.timeout(min(POLL_SECONDS, call.deadline - self._sessions.now())):
                 await call.answered.wait()
         if not call.answered.is_set():
             room = self._sessions.rooms.get(call.room)

@@ -1,14 +1,12 @@
 """WebSocket of a LiveKit client, with Protobuf messages."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 from google.protobuf.message import Message
 from livekit.protocol.rtc import Ping, SignalRequest, SignalResponse
@@ -18,9 +16,6 @@ from palaver.doors.livekit.parsing import parse_protobuf
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.errors import ProtocolError
 from palaver.signaling.media import SHARED_TRANSPORT_FACTOR
-from palaver.timeouts import timeout_after
-
-M = TypeVar("M", bound=Message)
 
 PING_SECONDS: Final = 5
 """Interval at which clients send pings, in seconds."""
@@ -144,7 +139,7 @@ class SignalSocket:
     async def wait_for(self, kind: str, seconds: float) -> None:
         """Wait up to `seconds` for a request of a kind. `receive` still returns every request, in order. Call this only once."""
         with suppress(TimeoutError):
-            async with timeout_after(seconds):
+            async with asyncio.timeout(seconds):
                 for _ in range(MAX_READ_AHEAD):
                     reading = asyncio.create_task(receive_message(self._request, SignalRequest), name="LiveKit request")
                     self._read_ahead.append(reading)
@@ -170,7 +165,7 @@ class SignalSocket:
         self.call_later(CLOSE_SECONDS, self.finish)
 
 
-async def receive_message(request: AdmittedUpgrade, kind: type[M]) -> M | None:
+async def receive_message[M: Message](request: AdmittedUpgrade, kind: type[M]) -> M | None:
     """Return the next message from the WebSocket of a request, or None at its end. An invalid message closes the WebSocket."""
     socket = request.socket
     assert socket is not None, "the request was upgraded"

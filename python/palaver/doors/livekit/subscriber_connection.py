@@ -1,7 +1,5 @@
 """Subscriber peer connection of LiveKit clients that use two connections, such as the mobile SDKs."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import Counter

@@ -1,7 +1,5 @@
 """Subscriptions of a LiveKit client: which tracks the client receives, and in which quality."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Iterable, Mapping

@@ -1,7 +1,5 @@
 """Name, metadata and attributes in the refreshed tokens of a LiveKit client."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

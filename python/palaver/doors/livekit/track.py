@@ -1,7 +1,5 @@
 """Audio or video track, and its descriptions in LiveKit's messages."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from hashlib import blake2b
 from typing import Annotated, Final, cast
@@ -85,7 +83,7 @@ class TrackDetails(Struct, rename="camel", omit_defaults=True):
         """Decode a producer's metadata. Return the defaults for other text, which clients of other protocols may send."""
         try:
             return msgspec.json.decode(metadata, type=cls) if metadata else cls()
-        except (msgspec.DecodeError, RecursionError):
+        except msgspec.DecodeError, RecursionError:
             return cls()
 
     @property

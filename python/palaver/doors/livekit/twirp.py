@@ -3,8 +3,7 @@
 See https://twitchtv.github.io/twirp/docs/spec_v7.html.
 """
 
-from __future__ import annotations
-
+import asyncio
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager, nullcontext
@@ -25,7 +24,6 @@ from palaver.doors.requests import SERVER_TOKEN_STATUS
 from palaver.doors.server import MAX_BODY_BYTES
 from palaver.errors import PalaverError
 from palaver.rooms.rights import Claims
-from palaver.timeouts import timeout_at
 
 log = logging.getLogger(__name__)
 
@@ -157,7 +155,7 @@ class TwirpServer:
 async def _time_limit(request: AdmittedHttpRequest) -> AsyncIterator[None]:
     """Cancel the block and raise TwirpError while an error can still reach the client."""
     try:
-        async with timeout_at(request.deadline):
+        async with asyncio.timeout_at(request.deadline):
             yield
     except TimeoutError:
         cause = f"the list was not ready within {REPLY_SECONDS:g} s, because it is too long or the cluster too busy"

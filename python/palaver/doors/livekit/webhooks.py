@@ -4,8 +4,6 @@ A webhook is made from the stored event alone, because it may be sent much later
 participants are described by the functions of the server API.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Admission at the doors for PeerJS and y-webrtc: who a client is, whose names it shares, and how much it may send."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Sequence
 from typing import Final
@@ -158,7 +156,7 @@ def is_palaver_token(token: str) -> bool:
         return False
     try:
         claims = json.loads(base64url_decode(token.split(".")[1]))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return False
     return isinstance(claims, dict) and "video" in claims
 

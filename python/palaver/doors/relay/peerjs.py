@@ -1,7 +1,5 @@
 """PeerJS's protocol: a socket holds one id, and sends messages to other ids, to which the server adds the sender's."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import secrets

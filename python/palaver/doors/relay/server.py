@@ -1,7 +1,5 @@
 """Handshakes and HTTP routes of the doors for PeerJS and y-webrtc, at the gateway's port."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Callable, Coroutine

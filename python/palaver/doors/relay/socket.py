@@ -1,7 +1,5 @@
 """WebSocket of a client that exchanges messages by name, and the state that all of these sockets share."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """y-webrtc's protocol: a socket subscribes to topics, and publishes to all subscribers of one, itself included."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from typing import Annotated, Final, Literal

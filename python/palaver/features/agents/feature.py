@@ -1,7 +1,5 @@
 """Feature of agents: the start and the end of the jobs in the rooms of a node."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Final
 

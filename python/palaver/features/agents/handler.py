@@ -1,7 +1,5 @@
 """Handler of `reportAgent`, the heartbeat that agents and agent workers send twice a second."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from palaver.features.agents.jobs import AgentHeartbeat, Heartbeats, find_job, release_job, update_job

@@ -1,7 +1,5 @@
 """Jobs that dispatch an AI agent to a room: replicated state and conversation, agent liveness, and the choice of a worker."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final, Protocol
 

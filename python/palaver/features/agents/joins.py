@@ -1,7 +1,5 @@
 """Joins of the agents that have accepted a job."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from palaver.features.agents.jobs import (

@@ -1,7 +1,5 @@
 """Feature that lets `SignalingRouter.register` add the methods of an application."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Methods that an application adds to the protocol under `app.`: their callers, params, results and errors."""
 
-from __future__ import annotations
-
 import logging
 import math
 import re

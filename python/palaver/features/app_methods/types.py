@@ -3,8 +3,6 @@
 msgspec converts the types of the standard library and its own. Pydantic converts its own, without Palaver depending on it.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Iterator
 from typing import Any, Final, get_args, get_type_hints, is_typeddict

@@ -1,7 +1,5 @@
 """Feature of leases: its methods, and the reservations that this node knows."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from palaver.features.leases.handler import LeaseHandler, LeaseVoters

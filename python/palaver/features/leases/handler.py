@@ -1,11 +1,9 @@
 """Handler of `claim` and `release`. Moderators may release the leases of others."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Generator, Mapping
 from functools import partial
-from typing import Final, Protocol, TypeAlias, TypeVar
+from typing import Final, Protocol
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -29,8 +27,7 @@ PAUSE_SECONDS: Final = 0.05
 MAX_QUEUED: Final = 8
 """Maximum number of a client's requests about one lease that wait behind its claim."""
 
-T = TypeVar("T")
-Attempts: TypeAlias = Generator[Callable[[Callable[[], None]], object], None, T]
+type Attempts[T] = Generator[Callable[[Callable[[], None]], object], None, T]
 """Generator that handles a request. It waits by yielding a function, which must later call its argument to continue."""
 
 
@@ -212,5 +209,5 @@ class LeaseHandler:
         del self._queues[key]
 
 
-def _returning(outcome: T) -> Callable[[], T]:
+def _returning[T](outcome: T) -> Callable[[], T]:
     return lambda: outcome

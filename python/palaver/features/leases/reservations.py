@@ -1,7 +1,5 @@
 """Reservations of leases: promises to a holder that nobody else gets the lease for some seconds."""
 
-from __future__ import annotations
-
 import math
 from collections import OrderedDict
 from collections.abc import Callable

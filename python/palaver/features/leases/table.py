@@ -1,7 +1,5 @@
 """Leases of one room: their replicated table, their expiry, and their merge after a partition."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any, Final, Protocol
 

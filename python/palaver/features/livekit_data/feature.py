@@ -1,7 +1,5 @@
 """Clients that get reliable data over a data channel with a protocol of their own, instead of as messages."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 

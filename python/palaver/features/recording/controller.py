@@ -1,7 +1,5 @@
 """Start and stop of server-side recordings."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final

@@ -1,7 +1,5 @@
 """Feature that records rooms: its methods, the joins of recorders, and the effect of the rule "recording"."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from palaver.features.recording.controller import RecordingController

@@ -1,7 +1,5 @@
 """Requests that start and stop the recording of a room."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from palaver.features.recording.controller import RecordingController

@@ -1,7 +1,5 @@
 """Recording of one room: the request, its recorders' reports, and the replicated record."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import Any, Final, Protocol

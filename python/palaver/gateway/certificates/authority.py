@@ -1,7 +1,5 @@
 """Session with a certificate authority, on the library `acme`. Import this module and call it only in a thread."""
 
-from __future__ import annotations
-
 import hashlib
 import time
 from collections.abc import Callable, Iterator, Mapping
@@ -202,7 +200,7 @@ class AuthoritySession:
         if predecessor is not None and "renewalInfo" in self._client.directory.to_partial_json():
             try:
                 return self._post(url, RenewalOrder(identifiers=names, replaces=_certificate_id(predecessor)))
-            except (errors.ConflictError, messages.Error):
+            except errors.ConflictError, messages.Error:
                 # The predecessor may belong to a lost account, or be replaced by an interrupted order.
                 if self._adapter.last_response.status_code not in (400, 403, 404, 409):
                     raise
@@ -251,7 +249,7 @@ def _retry_after(response: requests.Response) -> float:
     value = response.headers.get("Retry-After", "")
     try:
         return float(value) if value.isdecimal() else max(0.0, parsedate_to_datetime(value).timestamp() - time.time())
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return 0.0
 
 

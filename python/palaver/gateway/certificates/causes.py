@@ -1,7 +1,6 @@
 """Causes for which a certificate cannot be ordered, in the operator's words: DNS records, ports, and the authority's errors."""
 
-from __future__ import annotations
-
+import asyncio
 import socket
 from collections.abc import Iterator, Sequence
 from typing import Final
@@ -12,7 +11,6 @@ from palaver.base.net.outgoing import is_loopback
 from palaver.base.tasks import run_in_daemon_thread
 from palaver.settings import Settings
 from palaver.settings.addresses import LOOPBACK
-from palaver.timeouts import timeout_after
 
 CHALLENGE_PORT: Final = 443
 """Port to which the authority connects (RFC 8737 § 3)."""
@@ -70,7 +68,7 @@ async def resolve_records(domain: str) -> tuple[str, ...] | None:
     if is_loopback(domain):
         return (LOOPBACK,)  # RFC 6761 § 6.3
     try:
-        async with timeout_after(RESOLVE_SECONDS):
+        async with asyncio.timeout(RESOLVE_SECONDS):
             found = await run_in_daemon_thread(socket.getaddrinfo, domain, None, type=socket.SOCK_STREAM)
     except socket.gaierror as error:
         return () if error.errno in (socket.EAI_NONAME, socket.EAI_NODATA) else None

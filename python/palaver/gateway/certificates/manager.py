@@ -1,7 +1,5 @@
 """Service that gets, renews and loads the gateway's certificate."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math
@@ -36,7 +34,6 @@ from palaver.gateway.certificates.store import CertificateStore, StoredCertifica
 from palaver.gateway.client_hello import ACME_PROTOCOL
 from palaver.settings import Settings, Worker
 from palaver.settings.tls import format_time
-from palaver.timeouts import timeout_after
 
 if TYPE_CHECKING:
     from palaver.gateway.certificates.authority import AuthoritySession, Send
@@ -341,7 +338,7 @@ class CertificateManager:
             return asyncio.run_coroutine_threadsafe(request(url, headers, body), loop).result(2 * REQUEST_SECONDS)
 
         try:
-            async with timeout_after(ORDER_SECONDS):
+            async with asyncio.timeout(ORDER_SECONDS):
                 yield await run_in_daemon_thread(self._create_session, send)
         except TimeoutError:
             raise AuthorityError(f"no result within {ORDER_SECONDS:g} s") from None

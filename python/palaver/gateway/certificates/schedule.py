@@ -1,7 +1,5 @@
 """Times at which a certificate may be ordered and must be renewed. All times are Unix times, and all durations in seconds."""
 
-from __future__ import annotations
-
 from typing import Annotated, Final
 
 from msgspec import Meta, Struct

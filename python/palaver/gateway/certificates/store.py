@@ -12,8 +12,6 @@ Each file is valid by itself and replaced atomically, so a power loss cannot sep
 file is set aside when it is replaced, and not when it is read, because all workers and `palaver doctor` read the files.
 """
 
-from __future__ import annotations
-
 import hashlib
 import logging
 import re
@@ -88,7 +86,7 @@ def _decode_certificate(content: bytes) -> tuple[x509.Certificate, list[str]]:
         leaf = x509.load_pem_x509_certificates(content)[0]
         names = leaf.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
         is_intact = leaf.public_key() == key.public_key() and content.rstrip().endswith(b"END CERTIFICATE-----")
-    except (ValueError, TypeError, UnsupportedAlgorithm, x509.ExtensionNotFound, x509.InvalidVersion):
+    except ValueError, TypeError, UnsupportedAlgorithm, x509.ExtensionNotFound, x509.InvalidVersion:
         is_intact = False
     if not is_intact or (checksum and checksum[1] != _checksum(checksum[2])):
         raise ValueError("the certificate or its key is damaged")

@@ -1,7 +1,5 @@
 """URLs at which clients reach a TURN server, and addresses at which that server reaches media engines and other TURN servers."""
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Sequence
 from typing import Final

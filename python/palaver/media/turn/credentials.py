@@ -4,8 +4,6 @@ Every TURN server starts with a random key, and all nodes sign with the oldest k
 on one key, which outlives the node that made it.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import hmac

@@ -1,7 +1,5 @@
 """Native TURN server of one process: its UDP sockets, the streams that the gateway hands over, its limits and its counters."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import resource

@@ -9,8 +9,6 @@
 A node without a server of its own issues credentials for those of the others.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ipaddress
 import logging

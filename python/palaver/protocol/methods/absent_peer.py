@@ -1,7 +1,5 @@
 """Params and results of AbsentPeerHandler: peers who have lost their node, but not their peer-to-peer connection."""
 
-from __future__ import annotations
-
 from typing import Annotated, Final
 
 from msgspec import Meta

@@ -1,7 +1,5 @@
 """Params of AgentHandler: reports of agents and of their workers."""
 
-from __future__ import annotations
-
 from typing import Annotated, Final, Literal
 
 from msgspec import Meta

@@ -1,7 +1,5 @@
 """Params and results of AuthHandler: authentication and token life cycle."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any, Literal
 
 from msgspec import UNSET, Meta, UnsetType

@@ -1,7 +1,5 @@
 """Params and results of ConsumerHandler: media a participant receives."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any, Final
 
 from msgspec import Meta

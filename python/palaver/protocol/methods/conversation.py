@@ -1,7 +1,5 @@
 """Params and results of ConversationHandler: messages, and the properties of participants and rooms."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any, Final, Literal
 
 from msgspec import Meta

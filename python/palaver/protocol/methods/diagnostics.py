@@ -1,7 +1,5 @@
 """Params and results of DiagnosticsHandler: debugging and testing tools."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any, Literal
 
 from msgspec import Meta

@@ -1,7 +1,5 @@
 """Params and results of InvitationHandler: invitation links for guests."""
 
-from __future__ import annotations
-
 from typing import Annotated, Final
 
 from msgspec import Meta

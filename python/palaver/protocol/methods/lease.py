@@ -1,7 +1,5 @@
 """Params and results of LeaseHandler: exclusive, named leases of a room."""
 
-from __future__ import annotations
-
 from typing import Annotated, Final
 
 from msgspec import Meta

@@ -1,7 +1,5 @@
 """Params and results of MediaControlHandler: mute, connection quality, statistics and media errors."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any, Literal
 
 from msgspec import Meta

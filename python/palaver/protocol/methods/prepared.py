@@ -1,7 +1,5 @@
 """Requests of the admin API that configure a room before its first join: opening times, lock, and lifetime when empty."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from msgspec import UNSET, Meta, UnsetType

@@ -1,7 +1,5 @@
 """Params and results of ProducerHandler: media a participant sends."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any, TypedDict
 
 from msgspec import UNSET, Meta, UnsetType

@@ -1,7 +1,5 @@
 """Params of RecordingHandler: start and end of a recording on the server."""
 
-from __future__ import annotations
-
 from typing import Annotated, Final
 
 from msgspec import Meta

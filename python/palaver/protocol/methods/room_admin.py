@@ -1,7 +1,5 @@
 """Params and results of RoomAdminHandler: locks, kicks, bans and roles."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any, Final, Literal
 
 from msgspec import Meta

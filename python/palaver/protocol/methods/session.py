@@ -1,7 +1,5 @@
 """Params and results of SessionHandler: presence and room membership."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any, Final, Literal
 
 from msgspec import UNSET, Meta, UnsetType

@@ -1,7 +1,5 @@
 """METHODS, the table of all methods: their handlers, params, results and rate limits, and how their changes are replicated."""
 
-from __future__ import annotations
-
 from typing import Any, Literal, NamedTuple
 
 from palaver.protocol.methods import (

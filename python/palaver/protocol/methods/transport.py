@@ -4,8 +4,6 @@ The native core also decodes messages between peers (rust/signaling/src/relay.rs
 of SdpOffer, SdpAnswer and IceCandidate. Candidates that need a conversion are left to Python.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Annotated, Final, Literal
 

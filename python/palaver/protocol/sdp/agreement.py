@@ -4,8 +4,6 @@ A client may reject or stop sections and reuse their m-lines (RFC 8829 § 5.2.2)
 instead, which only grows and in which stopped sections remain stopped.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from msgspec import Struct

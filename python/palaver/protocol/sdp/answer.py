@@ -3,8 +3,6 @@
 The answer has the same sections as the offer, with the same order, mids and protocols (RFC 3264 § 6, RFC 8829 § 5.3.1).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 
 from palaver.protocol.sdp.codecs import PayloadFormat, codec_names, without_formats

@@ -1,7 +1,5 @@
 """Media sections that share a transport, and the attributes of this transport (RFC 9143)."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 
 from msgspec import Struct

@@ -7,8 +7,6 @@ Opus is stereo if the offer requests this for a section (RFC 7587 § 6.1), as cl
 microphone stays mono, which takes half of the bitrate.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Mapping
 from typing import Final

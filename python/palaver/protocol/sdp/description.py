@@ -4,8 +4,6 @@ aiortc may fail with any exception after it has already changed the peer connect
 8829 § 5, RFC 9143) are checked first, and errors contain the line number.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from itertools import zip_longest
 

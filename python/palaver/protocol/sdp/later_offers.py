@@ -16,8 +16,6 @@ A new connection has the same certificate, so a client notices it only if the cl
 `a=tls-id` says that the client does not (RFC 8842 § 5.5), and its offer is refused instead.
 """
 
-from __future__ import annotations
-
 from palaver.protocol.sdp.agreement import NegotiatedSections, Obstacle, find_obstacle
 from palaver.protocol.sdp.description import Description
 from palaver.protocol.sdp.text import SdpError

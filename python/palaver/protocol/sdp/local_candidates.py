@@ -4,8 +4,6 @@ Behind NAT, the announced addresses may not work for the recorders of nodes. The
 line.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from typing import Final

@@ -4,8 +4,6 @@ Each unsupported section is rejected separately (RFC 3264 § 6, RFC 8829 § 5.3.
 BUNDLE group with the most supported sections, or a single section. In a peer-to-peer call without BUNDLE, each has its own.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from msgspec import Struct

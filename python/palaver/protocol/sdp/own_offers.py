@@ -4,8 +4,6 @@ The peer's SDP may have sections that the engine has never seen, because the cli
 others (see `palaver.protocol.sdp.agreement`). A further offer must keep the peer's sections in their places (RFC 8829 § 5.2.2).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection
 from typing import Final

@@ -4,8 +4,6 @@ If the answer does not mention simulcast, browsers send only the first encoding,
 resolution.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

@@ -6,8 +6,6 @@ group, which occupies one stream at a time. After its last track has ended, anot
 sections.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Final

@@ -8,13 +8,11 @@ two texts, `capabilities` and `body`, and results that depend only on the capabi
 *precedes* each line.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from functools import lru_cache, wraps
-from typing import Final, ParamSpec, TypeVar, cast
+from typing import Final, cast
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -43,9 +41,6 @@ Attributes = Mapping[str, Sequence[str]]
 """Attribute values by name. Flags such as a=rtcp-mux have an empty value."""
 
 _M_LINE = re.compile(r"m=(\S+) (\d{1,5})(?:/\d+)? (\S+) (\S.*)")
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 
 class SdpError(ValueError):
@@ -83,7 +78,7 @@ class Capabilities(Struct, frozen=True, cache_hash=True):
         return _values(self.text, name)
 
 
-def cached_by_capabilities(function: Callable[P, T]) -> Callable[P, T]:
+def cached_by_capabilities[**P, T](function: Callable[P, T]) -> Callable[P, T]:
     """Cache the results of a pure function with positional arguments, unless one of them is unusually large Capabilities."""
     cached = lru_cache(CACHED_RESULTS)(function)
 

@@ -5,8 +5,6 @@ parts belong to the protocol between nodes. A change of them or of NATIVE_CODECS
 needs a new name for `wire.TRANSLATED_SDP`.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from collections.abc import Iterable

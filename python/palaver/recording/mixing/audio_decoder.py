@@ -1,7 +1,5 @@
 """Decoding of recorded Opus packets to continuous audio, with concealment of lost packets."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, Final
 

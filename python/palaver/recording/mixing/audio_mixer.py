@@ -1,7 +1,5 @@
 """Sum of the audio of several streams, with a limiter against clipping."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from fractions import Fraction
 from typing import Any, Final, Literal
@@ -49,7 +47,7 @@ class _Filter:
         while True:
             try:
                 yield self._output.pull()
-            except (BlockingIOError, EOFError):
+            except BlockingIOError, EOFError:
                 return
 
 

@@ -1,7 +1,5 @@
 """Picture of a mix, into which the video and the name of each tile are drawn."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Final
 

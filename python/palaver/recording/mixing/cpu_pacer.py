@@ -4,8 +4,6 @@ A low priority does not help under a quota: once a cgroup has used up a period, 
 that forward media.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable, Mapping

@@ -1,7 +1,5 @@
 """Writer of JPEG images from the frames of a mix."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from fractions import Fraction
 from pathlib import Path

@@ -3,8 +3,6 @@
 PyAV's wheels cannot draw text, and Pango's Python bindings have no wheels, so this module calls the library with ctypes.
 """
 
-from __future__ import annotations
-
 import ctypes
 import sys
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Positions of the tiles in a mix, and the choice of the speaker who is shown large."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple

@@ -4,8 +4,6 @@ The mixer reads all files once, side by side, in blocks of BLOCK_SECONDS. Its ti
 memory to the number of simultaneous streams. The file begins with the first recorded media and ends with the last.
 """
 
-from __future__ import annotations
-
 import functools
 import math
 import os

@@ -1,7 +1,5 @@
 """Decoding of a recorded stream in the order of time, across the files that the stream consists of."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Generator, Iterable
 from pathlib import Path
@@ -67,7 +65,7 @@ class _FileReader:
         self._video.close()
         self._audio.close()
 
-    def _decode_video(self) -> Generator[tuple[float, VideoFrame], None, None]:
+    def _decode_video(self) -> Generator[tuple[float, VideoFrame]]:
         """Yield each frame with its time. Skip damaged frames."""
         decoder = video_decoder(self.entry.codec)
         for packet in self._demux("video"):
@@ -79,7 +77,7 @@ class _FileReader:
             except FFmpegError:
                 self._report_missing(f"some video frames of {self.entry.file} cannot be decoded")
 
-    def _decode_audio(self) -> Generator[tuple[int, bytes], None, None]:
+    def _decode_audio(self) -> Generator[tuple[int, bytes]]:
         """Yield pieces of audio, each after the number of its first sample. Treat damaged packets as lost."""
         decoder = AudioDecoder()
         for packet in self._demux("audio"):
@@ -90,7 +88,7 @@ class _FileReader:
                 except FFmpegError:
                     self._report_missing(f"some audio frames of {self.entry.file} cannot be decoded")
 
-    def _demux(self, kind: str) -> Generator[Any, None, None]:
+    def _demux(self, kind: str) -> Generator[Any]:
         """Yield the packets of one kind, and end where the file breaks off."""
         try:
             with av.open(str(self._path), container_options=DEMUXER_OPTIONS) as file:

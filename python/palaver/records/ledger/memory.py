@@ -1,7 +1,5 @@
 """In-memory ledger for nodes without a state directory, whose content is lost when the process ends."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from palaver.records.bans import BanRecord

@@ -6,8 +6,6 @@ All workers of a node share one file. Triggers log the id of each inserted or de
 Lifted bans and prepared rooms have separate tables. Earlier releases ignore these tables and can still read the active bans.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import logging

@@ -1,7 +1,5 @@
 """Thread on which a node writes its ledger."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Rules in the rooms that releases 0.4 to 0.6 have saved, which stored values instead of a table of decisions."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

@@ -1,7 +1,5 @@
 """Kinds of rules. Each has a type, a rule for conflicts, and a place in `RuleViews`. `rule_effects.py` has their effects."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any, ClassVar, Final
 

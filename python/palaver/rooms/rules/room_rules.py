@@ -1,7 +1,5 @@
 """Rules of a room: a table of decisions, and the views that follow from the table."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from typing import Any, Final, cast
 

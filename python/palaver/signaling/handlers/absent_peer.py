@@ -1,7 +1,5 @@
 """Peers who cannot reach their node, although their peer-to-peer connections work."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Final

@@ -1,7 +1,5 @@
 """Authentication with tokens, invitations and anonymous passes, renewal of tokens, and disconnection after repeated failures."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Requests that create, pause, prioritize and close a participant's consumers."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final

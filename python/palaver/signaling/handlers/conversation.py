@@ -1,7 +1,5 @@
 """Messages between participants, and changes to the names and attributes of participants and rooms."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Requests for debugging and tests: pings, trace events and fault injection."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Invitations for guests, and admission from the waiting room."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from palaver.protocol.methods.invitation import (

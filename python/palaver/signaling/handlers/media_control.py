@@ -1,7 +1,5 @@
 """Mute and unmute, connection quality, media statistics, and advice on media errors."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Requests that create, pause, change and close producers."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from msgspec import UNSET

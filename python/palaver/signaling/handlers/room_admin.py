@@ -1,7 +1,5 @@
 """Requests that lock a room, remove participants and assign roles."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Joins, resumed sessions, leaves, heartbeats, and information about rooms."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
@@ -601,7 +599,7 @@ class SessionHandler:
                     media.close_transport(handle)
                     return None
                 result = self.add_participant(message, request, params, media)
-            except (ProtocolError, RoomOwnedByOtherNode):
+            except ProtocolError, RoomOwnedByOtherNode:
                 media.close_transport(handle)
                 if not self.is_here(request.room):  # the room's move may have closed the transport
                     raise RoomOwnedByOtherNode(request.room) from None

@@ -1,7 +1,5 @@
 """Negotiation with the media node and between peers: offers, answers, ICE candidates and ICE restarts."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Scenario of a history, its entries, and their text for people."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import groupby
 from typing import Any, Final, Literal, NamedTuple

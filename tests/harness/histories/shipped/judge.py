@@ -8,8 +8,6 @@
 4. A value arrives as it was sent, or its call fails. A failed call ends nothing else.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple

@@ -4,8 +4,6 @@ Importing this module replaces the clocks of the process, so only `robot.py` may
 `testbed.py` describes the messages.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging

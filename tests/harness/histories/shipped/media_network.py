@@ -1,7 +1,5 @@
 """Model of the paths between peer connections. Everybody is behind a NAT, so the candidates of both sides must arrive."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Any, Final, NamedTuple

@@ -1,7 +1,5 @@
 """Programs that use the Python client as its manual says, and report what they see. Run as a module, by `testbed.py`."""
 
-from __future__ import annotations
-
 from harness.histories.shipped.lockstep import inputs, person, see, serve  # isort: split
 
 import asyncio

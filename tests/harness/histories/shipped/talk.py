@@ -1,7 +1,5 @@
 """Scripted conversation of two shipped clients in the testbed."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from itertools import count
 from typing import Any, Final

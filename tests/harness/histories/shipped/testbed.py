@@ -13,8 +13,6 @@ A step is a line `[now, inputs]` to a process, which runs until it is idle, and 
 | `link`, `unlink`, `receive` | testbed | events of a peer connection |
 """
 
-from __future__ import annotations
-
 import math
 import os
 import random

@@ -3,8 +3,6 @@
 aiortc's RTCPeerConnection itself runs unchanged. `media_network.py` decides which connections meet.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Callable

@@ -3,8 +3,6 @@
 Unless a fault records `may lose seat`, it leaves each person 2 s of the grace period in which a node with the seat is reachable.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from contextlib import closing

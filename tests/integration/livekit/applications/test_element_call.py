@@ -1,7 +1,5 @@
 """Calls as Element Call (b51a33c) makes them, with the tokens, API calls and webhooks of lk-jwt-service (a375b13)."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import json

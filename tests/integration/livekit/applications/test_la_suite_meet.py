@@ -1,7 +1,5 @@
 """Calls as La Suite Meet 1.27.0 makes them: its backend's tokens and API calls, its page, and its subtitle agent."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -3,8 +3,6 @@
 Its room is the percent-encoded path of the page, and its identities begin with the typed names. It receives no webhooks.
 """
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from urllib.parse import quote

@@ -1,7 +1,5 @@
 """A meeting as plugNmeet 2.4.0 (ff3c4ac) holds it, without SIP and RTMP: a join opens the room, and `room_finished` ends it."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Voice channels as Stoat 0.15.1 (99b3ea1) runs them: its member list comes from webhooks, and its tokens last 10 s."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """A recorded meeting as WorkAdventure (f03bc68) holds it: names with the map's URL, thumbnails, and a webhook per recording."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from urllib.parse import urlencode

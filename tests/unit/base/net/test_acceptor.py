@@ -1,7 +1,5 @@
 """The acceptor takes a burst of connections at the pace that the event loop can afford."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import socket

@@ -1,7 +1,5 @@
 """Choice of the proxy for an outgoing request, and credentials in URLs. No test sends a packet."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

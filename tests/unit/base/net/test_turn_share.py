@@ -1,7 +1,5 @@
 """A group of tasks gets a bounded share of each turn of the event loop, however many requests wait."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

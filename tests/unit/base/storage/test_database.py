@@ -1,7 +1,5 @@
 """Creation of database files, and their compatibility with older SQLite versions."""
 
-from __future__ import annotations
-
 import contextlib
 import sqlite3
 from concurrent.futures import ThreadPoolExecutor

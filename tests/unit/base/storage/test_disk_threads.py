@@ -1,7 +1,5 @@
 """Threads for disk calls while a call does not return."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 

@@ -1,7 +1,5 @@
 """Percentiles, server process statistics and plots of a load test."""
 
-from __future__ import annotations
-
 import os
 import socket
 import subprocess

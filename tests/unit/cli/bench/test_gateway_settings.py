@@ -1,7 +1,5 @@
 """The settings of a node that is load-tested raise every limit that a load could hit."""
 
-from __future__ import annotations
-
 import tomllib
 from pathlib import Path
 

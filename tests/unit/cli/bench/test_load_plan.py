@@ -1,7 +1,5 @@
 """Translation of a load test scenario into a plan of protocol messages."""
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Any

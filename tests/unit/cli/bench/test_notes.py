@@ -1,7 +1,5 @@
 """Notes and errors of a load test: which limits were hit, and which side was the bottleneck."""
 
-from __future__ import annotations
-
 from typing import Any, get_origin
 
 import msgspec

@@ -1,7 +1,5 @@
 """CPU time of unrelated processes during a gateway comparison (`benches/common/pairs.py`)."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

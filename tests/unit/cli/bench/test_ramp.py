@@ -1,7 +1,5 @@
 """Search for a node's capacity, against a model of a node."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

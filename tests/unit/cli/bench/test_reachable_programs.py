@@ -1,7 +1,5 @@
 """Reachability of the modules in benches/ from the targets of the Makefile."""
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Iterable, Iterator

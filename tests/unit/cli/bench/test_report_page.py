@@ -1,7 +1,5 @@
 """Reports of benchmarks (`benches/common/page.py`)."""
 
-from __future__ import annotations
-
 import re
 import signal
 from contextlib import nullcontext

@@ -1,7 +1,5 @@
 """Parsing and validation of load test scenarios."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Rows of the comparison with other servers (`benches/servers/server_figures.py`)."""
 
-from __future__ import annotations
-
 from benches.servers.server_figures import Figure
 
 

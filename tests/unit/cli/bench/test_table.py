@@ -1,7 +1,5 @@
 """The table of figures shows a figure whole or not at all, on any terminal and in a pipe."""
 
-from __future__ import annotations
-
 import io
 
 import pytest

@@ -1,7 +1,5 @@
 """Timeouts and messages of the checks of `palaver doctor`."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from pathlib import Path

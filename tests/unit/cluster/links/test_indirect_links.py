@@ -1,7 +1,5 @@
 """Indirect links between two members that reach each other only through a third."""
 
-from __future__ import annotations
-
 import random
 from itertools import combinations
 

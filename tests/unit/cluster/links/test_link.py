@@ -1,7 +1,5 @@
 """One link over real sockets: handshake, admission and heartbeats."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import socket

@@ -1,7 +1,5 @@
 """Dormant links in simulated clusters, compared with the same clusters in which all links have heartbeats."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from functools import partial
 from itertools import product

@@ -1,7 +1,5 @@
 """Invariants of in-memory links under simulated faults."""
 
-from __future__ import annotations
-
 import os
 import random
 import subprocess

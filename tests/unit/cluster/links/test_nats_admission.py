@@ -1,7 +1,5 @@
 """Admission of members over NATS, which must match that of the gossip engine."""
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Persistence of bans and incarnations in a cluster over NATS."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

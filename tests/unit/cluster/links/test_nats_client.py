@@ -1,7 +1,5 @@
 """Cancellation and reset of a connection to NATS."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import struct

@@ -1,7 +1,5 @@
 """NatsLink without a server: two ends that exchange packets through a list."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

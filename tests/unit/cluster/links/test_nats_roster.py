@@ -1,7 +1,5 @@
 """The roster of members in a cluster over NATS."""
 
-from __future__ import annotations
-
 from palaver.cluster.links.nats.roster import (
     FIRST_REPORT_HEARTBEATS,
     FORGET_HEARTBEATS,

@@ -1,7 +1,5 @@
 """The table of cluster/links/tickets.py, with real tickets and in virtual time."""
 
-from __future__ import annotations
-
 import random
 import time
 from pathlib import Path

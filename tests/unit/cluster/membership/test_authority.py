@@ -1,7 +1,5 @@
 """The cluster authority: invitations, key rotation, revocation, bans and signed notices."""
 
-from __future__ import annotations
-
 import socket
 import stat
 import time

@@ -1,7 +1,5 @@
 """BootstrapConfig: resolution of addresses, host names and files into seeds."""
 
-from __future__ import annotations
-
 import socket
 from pathlib import Path
 

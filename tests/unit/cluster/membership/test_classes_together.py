@@ -1,7 +1,5 @@
 """The classes of `palaver.cluster` work with each other's objects."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections import Counter

@@ -1,7 +1,5 @@
 """An in-process cluster: gossip rounds and the resulting membership views."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

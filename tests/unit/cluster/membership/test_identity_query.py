@@ -1,7 +1,5 @@
 """Only a process with the same key or an admitted node can ask for a node's identity, or answer."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from palaver.cluster.links.identity_query import IdentityQueries

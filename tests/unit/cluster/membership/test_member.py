@@ -1,7 +1,5 @@
 """ClusterMember under failures of its callbacks, its disk and its driver."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """One suite for every Transport: UDP on loopback and memory."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable

@@ -1,7 +1,5 @@
 """A node founds a cluster after half a minute in which the names of its seeds have had no address."""
 
-from __future__ import annotations
-
 import socket
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Three nodes in virtual time. A file whose tests need more of them, or slower links, has a `cluster` of its own."""
 
-from __future__ import annotations
-
 import pytest
 
 from harness.simulation.nodes import Cluster

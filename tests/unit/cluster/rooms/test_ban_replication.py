@@ -1,7 +1,5 @@
 """Bans and revocations apply at every node of a cluster, including nodes that were down or partitioned."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

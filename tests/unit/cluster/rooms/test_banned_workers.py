@@ -1,7 +1,5 @@
 """A ban of an agent worker reaches its agents at all nodes."""
 
-from __future__ import annotations
-
 import pytest
 
 from harness.simulation.agents import Office

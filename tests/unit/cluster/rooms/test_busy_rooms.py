@@ -3,8 +3,6 @@
 The simulated nodes count work instead of measuring it: each message, timer or step uses up the share.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from functools import partial

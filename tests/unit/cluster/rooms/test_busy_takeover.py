@@ -1,7 +1,5 @@
 """The takeover of many small rooms is spread over turns, starts with the awaited rooms, and delays no heartbeat."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 import pytest

@@ -1,7 +1,5 @@
 """Counts of the Python work that the set-up of a peer-to-peer call costs the room's owner and its successor."""
 
-from __future__ import annotations
-
 import sys
 from collections import Counter
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Claims that ask only a room's first member, and the census that allows them."""
 
-from __future__ import annotations
-
 from collections import Counter
 from itertools import count
 

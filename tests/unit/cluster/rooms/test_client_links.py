@@ -1,7 +1,5 @@
 """The native fast path between nodes matches the slow path, and leaves unusual messages to the slow path."""
 
-from __future__ import annotations
-
 import pytest
 
 from harness.simulation.nodes import Cluster

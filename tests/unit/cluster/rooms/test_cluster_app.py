@@ -1,7 +1,5 @@
 """A node without the cluster's application owns no rooms, because it would admit everybody."""
 
-from __future__ import annotations
-
 import pytest
 
 from harness.simulation.nodes import Cluster, MediaCluster

@@ -1,7 +1,5 @@
 """Rooms across nodes under faults: clock skew, mismatched keys, partial connectivity and stalled members."""
 
-from __future__ import annotations
-
 import logging
 
 import pytest

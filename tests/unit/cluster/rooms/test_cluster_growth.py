@@ -1,7 +1,5 @@
 """Messages of a bystander when a machine of a large cluster stops or is killed."""
 
-from __future__ import annotations
-
 import pytest
 
 from harness.simulation.machine_stop import Machines

@@ -1,7 +1,5 @@
 """Invitations are valid at every node, survive restarts, and count their uses across the cluster."""
 
-from __future__ import annotations
-
 from harness.simulation.nodes import Cluster
 from harness.simulation.plane import Refusal
 

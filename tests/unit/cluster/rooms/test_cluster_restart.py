@@ -1,7 +1,5 @@
 """A cluster keeps the rules of its rooms through stops and crashes, in whatever order its nodes stop and start."""
 
-from __future__ import annotations
-
 from itertools import permutations
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A decision is acknowledged only when two nodes have it, and no node drops a copy whose decisions the owner may lack."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Requests that arrive before a node has joined its cluster are buffered, up to a limit."""
 
-from __future__ import annotations
-
 import pytest
 
 from harness.simulation.nodes import Cluster

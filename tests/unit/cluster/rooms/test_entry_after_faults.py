@@ -1,7 +1,5 @@
 """A removal, and a role from a new token, hold through crashes and partitions, which the model of entry does not cover."""
 
-from __future__ import annotations
-
 import pytest
 
 from harness.simulation.nodes import ClusterClient

@@ -1,7 +1,5 @@
 """`validateToken {action: "enter"}` predicts the answer to a join at every node, and changes nothing."""
 
-from __future__ import annotations
-
 import pytest
 
 from harness.simulation.nodes import Cluster

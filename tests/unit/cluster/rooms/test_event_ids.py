@@ -1,7 +1,5 @@
 """A room's name, its epoch and a sequence number name one event, however the network is partitioned."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from itertools import count

@@ -1,7 +1,5 @@
 """The URLs that clients get for failover (`nodes`), and calls in a cluster of two nodes of which one is killed."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A large room is freed without the garbage collector at every node that has held it, however the room ends."""
 
-from __future__ import annotations
-
 import gc
 
 import pytest

@@ -1,7 +1,5 @@
 """A guest cannot undo a ban with a new tab, nor the revocation of an invitation by staying connected."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

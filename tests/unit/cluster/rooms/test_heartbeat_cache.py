@@ -1,7 +1,5 @@
 """Heartbeats without news for the room's owner are answered by the client's own node."""
 
-from __future__ import annotations
-
 import pytest
 
 from harness.simulation.nodes import Cluster

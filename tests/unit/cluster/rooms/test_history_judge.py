@@ -1,7 +1,5 @@
 """The judge of histories finds each kind of violation, and accepts only the exceptions that the promises name."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Messages between nodes that exceed a link's size limit, such as the join reply of a large room."""
 
-from __future__ import annotations
-
 import pytest
 
 from harness.simulation.nodes import Cluster, ClusterClient

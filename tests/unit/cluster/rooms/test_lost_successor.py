@@ -1,7 +1,5 @@
 """Rooms keep their state when a successor fails or stalls shortly before it is needed."""
 
-from __future__ import annotations
-
 from itertools import permutations
 
 import pytest

@@ -1,7 +1,5 @@
 """At most one part of a cluster has the majority, which alone grants leases and, with `refuse`, acknowledges decisions."""
 
-from __future__ import annotations
-
 from collections import Counter
 from itertools import permutations
 

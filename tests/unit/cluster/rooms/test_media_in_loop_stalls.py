@@ -1,7 +1,5 @@
 """Media while the event loop of a node stalls and its engine keeps forwarding."""
 
-from __future__ import annotations
-
 import pytest
 
 from harness.processes.settings import node_settings

@@ -1,7 +1,5 @@
 """Rooms whose participants use different media nodes, with simulated engines and pipes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import msgspec

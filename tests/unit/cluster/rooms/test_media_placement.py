@@ -1,7 +1,5 @@
 """Choice of media nodes by region, load and recent placements."""
 
-from __future__ import annotations
-
 from collections import Counter
 from random import Random
 from typing import Any

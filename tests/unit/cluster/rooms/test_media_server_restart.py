@@ -1,7 +1,5 @@
 """Kind of call of the rooms that open while a cluster's only media server is down."""
 
-from __future__ import annotations
-
 import pytest
 
 from harness.simulation.nodes import MediaCluster

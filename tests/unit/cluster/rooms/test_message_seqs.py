@@ -1,7 +1,5 @@
 """The reply to a join has the `seq` of each kept message, whichever node owns the room by then."""
 
-from __future__ import annotations
-
 import pytest
 
 from harness.processes.settings import node_settings

@@ -1,7 +1,5 @@
 """A moved participant who stays in the room is removed, even if the room's owner fails in the meantime."""
 
-from __future__ import annotations
-
 from harness.simulation.nodes import Cluster
 from palaver.protocol import events
 from palaver.signaling.moves import FOLLOW_SECONDS

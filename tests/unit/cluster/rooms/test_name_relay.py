@@ -1,7 +1,5 @@
 """Relay of names between simulated nodes: one holder for each id, and delivery through changes of the members."""
 
-from __future__ import annotations
-
 import itertools
 from functools import partial
 from random import Random

@@ -1,7 +1,5 @@
 """Offers, answers and candidates reach a receiver that resumes with a snapshot, or their sender is asked to repeat them."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """A client's node shows that it is alive while the room's owner leaves a heartbeat unanswered, so that the client stays."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

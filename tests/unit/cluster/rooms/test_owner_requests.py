@@ -1,7 +1,5 @@
 """Admin requests about a room are answered by its owner, or time out after two seconds."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

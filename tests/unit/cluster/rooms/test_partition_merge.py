@@ -1,7 +1,5 @@
 """After a partition heals, the two sides of a room merge into one room with the participants and decisions of both."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

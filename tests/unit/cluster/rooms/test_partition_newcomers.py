@@ -1,7 +1,5 @@
 """A partition lets nobody stay who was excluded: a minority admits no newcomers to a call, and a merge checks the others."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Placement of owners and replicas by region, zone and load."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

@@ -1,7 +1,5 @@
 """Clients of a room on another node: their resume point at the home node, and what happens when the room is unreachable."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

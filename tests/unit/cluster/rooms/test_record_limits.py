@@ -1,7 +1,5 @@
 """Each kind of ended record has its own limit, and the workers of a machine write each record once."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Recordings of rooms whose owner freezes and wakes up: only a real end is announced, and an end is final."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any, cast

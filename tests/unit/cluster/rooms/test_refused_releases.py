@@ -1,7 +1,5 @@
 """Refusal of nodes of releases before 0.7."""
 
-from __future__ import annotations
-
 from harness.processes.settings import node_settings
 from harness.simulation.nodes import Cluster, Node
 from harness.simulation.voting import NOTICE_SECONDS, Claimant, is_agreed

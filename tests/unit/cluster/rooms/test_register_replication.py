@@ -1,7 +1,5 @@
 """Register entries reach all nodes, despite downtime, partitions and mixed releases."""
 
-from __future__ import annotations
-
 import pytest
 
 from harness.simulation.ledger import run_now

@@ -1,7 +1,5 @@
 """Rooms whose media node is not their owner: media after the loss of either node."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from itertools import count, islice

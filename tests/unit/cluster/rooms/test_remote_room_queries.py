@@ -1,7 +1,5 @@
 """Room queries work for every room through any node, and never open a room."""
 
-from __future__ import annotations
-
 import pytest
 
 from harness.simulation.nodes import Cluster, ClusterClient

@@ -1,7 +1,5 @@
 """The complete replica of a large room is sent in slices. Here every room is large, and a slice has one participant."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

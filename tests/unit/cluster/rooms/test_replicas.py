@@ -1,7 +1,5 @@
 """A room has one replica, at its successor, with everything that clients have seen. The replica ends with the room."""
 
-from __future__ import annotations
-
 import logging
 
 import msgspec

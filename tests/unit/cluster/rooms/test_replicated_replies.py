@@ -1,7 +1,5 @@
 """Replies that wait for the successor's acknowledgement: clients notice only the delay."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

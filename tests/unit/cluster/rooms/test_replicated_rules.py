@@ -1,7 +1,5 @@
 """A successor gets only the changed keys of a room's rules."""
 
-from __future__ import annotations
-
 import pytest
 
 from harness.simulation.nodes import Cluster

@@ -1,7 +1,5 @@
 """A room has one lifecycle and unique event sequence numbers across takeovers and partitions."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from typing import Any

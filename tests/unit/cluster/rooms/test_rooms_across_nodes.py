@@ -1,7 +1,5 @@
 """Rooms that span nodes: every node reaches every room, and each room ID has one owner."""
 
-from __future__ import annotations
-
 from typing import get_args
 
 import msgspec

@@ -1,7 +1,5 @@
 """A decision that ends a session is final at every node, also after failures, for a bounded time and in bounded memory."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

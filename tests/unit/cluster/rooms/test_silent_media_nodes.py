@@ -1,7 +1,5 @@
 """The owner's rules for clients that hear nothing from their media node, with simulated engines."""
 
-from __future__ import annotations
-
 from harness.simulation.nodes import MediaCluster
 from harness.simulation.simulated_calls import SimulatedMeeting, SimulatedParticipant
 from palaver.signaling.media_reachability import AVOID_SECONDS, MAX_MOVES, MOVE_WINDOW_SECONDS, WITNESSES

@@ -1,7 +1,5 @@
 """Room snapshots contain all room state except what is local to a process."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 from msgspec.structs import replace

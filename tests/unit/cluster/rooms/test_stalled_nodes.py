@@ -1,7 +1,5 @@
 """After a stall, a node learns of takeovers and bans before it handles queued work."""
 
-from __future__ import annotations
-
 import pytest
 
 from harness.histories.takeover import Takeover

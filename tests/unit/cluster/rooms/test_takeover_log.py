@@ -1,7 +1,5 @@
 """Takeovers and handovers of rooms are counted, and logged in few lines."""
 
-from __future__ import annotations
-
 import logging
 
 import pytest

@@ -1,7 +1,5 @@
 """Events and replies that participants get when the owner of their room is killed, frozen or drained."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Events that a lost owner had not delivered to every receiver are delivered by the room's successor."""
 
-from __future__ import annotations
-
 from harness.simulation.nodes import ClusterClient
 from harness.simulation.webhook_cluster import WebhookCluster
 

@@ -1,7 +1,5 @@
 """Voters outlast restored, full, slow and hanging disks, and name the cause of each lost vote."""
 
-from __future__ import annotations
-
 import math
 
 import pytest

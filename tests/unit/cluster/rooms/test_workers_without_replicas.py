@@ -1,7 +1,5 @@
 """Workers that keep no replicas of each other's rooms (`gateway.worker_replicas = false`)."""
 
-from __future__ import annotations
-
 from harness.simulation.nodes import Cluster, Node
 from palaver.features.leases.table import held_leases
 from palaver.protocol.close_codes import CloseCode

@@ -1,7 +1,5 @@
 """Agents of a room: one at a time per job, in a seat that the next one takes over."""
 
-from __future__ import annotations
-
 from functools import partial
 from itertools import pairwise
 from typing import Any

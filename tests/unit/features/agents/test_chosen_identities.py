@@ -1,7 +1,5 @@
 """Joins of agents whose identity is not the id of their job."""
 
-from __future__ import annotations
-
 import pytest
 
 from harness.simulation.plane import Refusal, Stage

@@ -1,7 +1,5 @@
 """Rooms whose names begin with `agents:` are reserved for agent workers."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

@@ -1,7 +1,5 @@
 """A lease has one holder and an increasing fencing number, both announced to the room."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Data packets at the node that owns the room."""
 
-from __future__ import annotations
-
 import json
 import tracemalloc
 import zlib

@@ -1,7 +1,5 @@
 """Reliable data packets reach each LiveKit client once and in order, or the client is asked to join again."""
 
-from __future__ import annotations
-
 import pytest
 from livekit.protocol.models import DataPacket, UserPacket
 

@@ -1,7 +1,5 @@
 """A room admits a node's recorder only while the room requests that recorder's recording."""
 
-from __future__ import annotations
-
 import pytest
 
 from harness.processes.settings import node_settings

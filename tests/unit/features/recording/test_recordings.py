@@ -1,7 +1,5 @@
 """A room is recorded while a recorder is in it, and all participants are notified."""
 
-from __future__ import annotations
-
 from typing import Any
 from unittest.mock import Mock
 

@@ -3,8 +3,6 @@
 Connections are not shared. Each has a new client object, because the library would hide that messages were lost in between.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import random
@@ -21,7 +19,6 @@ from palaver.base.storage.disk_threads import read_disk
 from palaver.errors import PalaverError, StartError
 from palaver.settings.nats import NatsConnectionSettings, NatsServer, is_credentials, parse_servers
 from palaver.settings.tls import read_pem, readable_pem
-from palaver.timeouts import timeout_after
 
 if TYPE_CHECKING:
     from nats.aio.client import Client
@@ -169,7 +166,7 @@ async def _close(client: Client) -> None:
     from nats import errors
 
     try:
-        async with timeout_after(CLOSE_SECONDS):
+        async with asyncio.timeout(CLOSE_SECONDS):
             await client.close()
     except (OSError, errors.Error) as error:  # includes TimeoutError
         log.debug("a connection to NATS was not closed properly: %s", error)

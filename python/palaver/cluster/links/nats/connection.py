@@ -3,8 +3,6 @@
 Core NATS preserves the order of messages from one connection, and drops messages that it cannot deliver.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import secrets
@@ -22,7 +20,6 @@ from palaver.cluster.links.nats.client import ConnectionEnd, NatsConnectionError
 from palaver.cluster.links.port import is_timed_out
 from palaver.settings.groups import ClusterSettings
 from palaver.settings.nats import NatsServer
-from palaver.timeouts import timeout_after
 
 log = logging.getLogger(__name__)
 
@@ -94,7 +91,7 @@ class NatsConnection:
         if self.is_connected and self.confirmed < self.published:
             self.request_confirmation()
             with suppress(TimeoutError):
-                async with timeout_after(CLOSE_SECONDS):
+                async with asyncio.timeout(CLOSE_SECONDS):
                     await self._all_confirmed.wait()
         await cancel_and_wait(self._connection_task)
 

@@ -1,7 +1,5 @@
 """Discovery of other members over NATS, and the handshake of new links (handshake.py)."""
 
-from __future__ import annotations
-
 import logging
 import secrets
 from collections.abc import Callable, Container

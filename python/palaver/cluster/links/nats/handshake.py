@@ -6,8 +6,6 @@ one replies with its own `HandshakeProof`. Anybody can send or replay greetings.
 sender, and are accepted once.
 """
 
-from __future__ import annotations
-
 from functools import cache
 from pathlib import Path
 from typing import Final

@@ -5,8 +5,6 @@ size. Each packet has a number and acknowledges received bytes. The unacknowledg
 server disconnects slow readers, which would break all of their links.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from dataclasses import dataclass

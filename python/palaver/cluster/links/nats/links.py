@@ -14,8 +14,6 @@ The guarantees of `palaver.cluster.links.port` hold with these differences:
 - If either side loses its connection to the server, all of its links end, without `is_complete`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

@@ -3,8 +3,6 @@
 Keys, tickets and authorities are the same as for the gossip. The gossip itself does not run, and no port is opened.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

@@ -5,8 +5,6 @@ although the member has not announced that it leaves. This way, a node can tell 
 cluster.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from typing import Final

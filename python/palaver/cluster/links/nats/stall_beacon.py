@@ -1,7 +1,5 @@
 """Signs of life of a process whose event loop stalls, in a cluster over NATS, which has no gossip thread."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import threading

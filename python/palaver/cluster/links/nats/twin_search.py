@@ -1,7 +1,5 @@
 """Search over NATS for a twin: another process with this node's key (`palaver.cluster.links.identity_query`)."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from contextlib import suppress
@@ -16,7 +14,6 @@ from palaver.cluster.links.nats.client import ConnectionEnd, stay_connected
 from palaver.cluster.links.nats.discovery import NatsSubjects
 from palaver.cluster.membership.credential_keeper import NodeCredentialManager
 from palaver.settings.groups import ClusterSettings
-from palaver.timeouts import timeout_after
 
 SEARCH_SECONDS: Final = 2.0
 """Timeout for a search including its connection, in seconds."""
@@ -50,7 +47,7 @@ class NatsTwinSearch:
         task = asyncio.create_task(connecting, name="twin search")
         try:
             with suppress(TimeoutError):
-                async with timeout_after(SEARCH_SECONDS):
+                async with asyncio.timeout(SEARCH_SECONDS):
                     await ended.wait()
         finally:
             await cancel_and_wait(task)

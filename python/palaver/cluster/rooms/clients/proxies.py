@@ -4,8 +4,6 @@ Their messages are forwarded to the owner, and its frames to the client. If the 
 clients keep their sockets and continue at the next owner from a ResumePoint.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import partial

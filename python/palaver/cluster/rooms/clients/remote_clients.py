@@ -1,7 +1,5 @@
 """Clients of other nodes in rooms that this node owns. Signaling handles them like local connections."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 from operator import sub
@@ -233,7 +231,9 @@ class RemoteClients:
                 wire.send(self._links, home, wire.FramesToClient(numbers[0], frames))
             else:
                 numbers.sort()
-                wire.send(self._links, home, wire.FramesToClients([*map(sub, numbers, [0, *numbers])], frames))
+                wire.send(
+                    self._links, home, wire.FramesToClients([*map(sub, numbers, [0, *numbers], strict=False)], frames)
+                )
 
     def _clients_of(self, home: NodeIncarnation) -> dict[int, RemoteClient]:
         """Return the remote clients of one node, by their connection ids at that node."""

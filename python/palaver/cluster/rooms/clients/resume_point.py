@@ -1,7 +1,5 @@
 """State that lets a forwarded client continue at a new room owner without reconnecting. The client notices only a pause."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 import msgspec
@@ -97,7 +95,7 @@ class ResumePoint(RequestTracker):
             return
         try:
             id = self._decode_request(message).id
-        except (msgspec.DecodeError, RecursionError, ValueError):  # a batch or an invalid request
+        except msgspec.DecodeError, RecursionError, ValueError:  # a batch or an invalid request
             requests, _ = (MSGPACK if self.binary else JSON).requests(message)
             for request in requests:
                 if request.id is not UNSET:

@@ -1,7 +1,5 @@
 """Media of rooms that other nodes own, served by this node's engine."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Iterable
 from functools import partial

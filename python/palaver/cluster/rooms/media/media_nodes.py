@@ -1,7 +1,5 @@
 """Media nodes of a cluster: placement of rooms, and handling of lost nodes."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass

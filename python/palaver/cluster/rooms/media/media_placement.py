@@ -1,7 +1,5 @@
 """Choice of a participant's media node by region, load, and the nodes that the room already uses."""
 
-from __future__ import annotations
-
 from collections import Counter, deque
 from collections.abc import Callable, Collection, Mapping
 from typing import Final

@@ -1,7 +1,5 @@
 """Media node in another process: the interface MediaNode over a link. MediaRpcServer is the other end."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Generator
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ The type annotations of the interfaces define the encoding, so new methods need 
 ignore methods that they do not know.
 """
 
-from __future__ import annotations
-
 import inspect
 from typing import Any, Final, Protocol, get_type_hints
 

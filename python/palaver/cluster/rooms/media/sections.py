@@ -5,8 +5,6 @@ owner can predict the next consumer's section, unless an offer is pending or a c
 an offer, and the answer contains the actual assignment.
 """
 
-from __future__ import annotations
-
 from palaver.protocol.sdp.streams import find_section
 from palaver.signaling.ports import Kind, SdpWithConsumerMids, SfuTransportId
 

@@ -1,7 +1,5 @@
 """Owner's side of the relay of names: the nodes at which a name has listeners, exclusive claims, and waiting messages."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from hmac import compare_digest

@@ -9,8 +9,6 @@ the owner's own view of the members. A home reports a new view after it has anno
 before it withdraws them from the old ones. So an owner that decides knows every holder of its names.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from itertools import count
 from typing import Any, Final, Protocol

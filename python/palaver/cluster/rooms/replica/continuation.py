@@ -1,7 +1,5 @@
 """Continuation of a room from another node's snapshot: by a takeover, or by a merge into the open room."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from functools import partial
 

@@ -5,8 +5,6 @@ receive events about these changes. Remote participants are added as suspended, 
 that is in both copies keeps the session whose client connected last.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from operator import itemgetter

@@ -4,8 +4,6 @@ A *newcomer* has joined after the copies diverged, and has no seat in the other 
 so the newcomers of both are checked. A decision removes nobody from the copy in which it was made.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from functools import partial
 from typing import Final

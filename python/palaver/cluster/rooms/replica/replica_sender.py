@@ -10,8 +10,6 @@ participants are sent in slices, and again if they change. The last change adds 
 replica. Until then the previous successor gets all changes; if there is none, confirmations wait.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Iterable
 from functools import partial

@@ -1,7 +1,5 @@
 """Replicas of other nodes' rooms, for which this node is the successor. Records stay encoded until a room is taken over."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from itertools import islice
 from typing import Any, Final

@@ -1,11 +1,9 @@
 """Serializable records of a room's state for replication, and the restoration of a room from them on a standby node."""
 
-from __future__ import annotations
-
 from collections.abc import Generator, Iterable, Iterator
 from functools import cache
 from operator import attrgetter, itemgetter
-from typing import Any, Final, Literal, TypeVar, cast, get_args
+from typing import Any, Final, Literal, cast, get_args
 from zlib import crc32
 
 from msgspec import NODEFAULT, Struct, field, structs
@@ -49,17 +47,12 @@ from palaver.rooms.tracks import (
 )
 from palaver.rooms.turns import Steps, in_steps
 
-_E = TypeVar("_E", bound=Event)
-
 
 class Record(Struct, frozen=True, array_like=True):
     """Base class of replicated records. New fields must be last and have a default, so that releases remain compatible."""
 
 
-R = TypeVar("R", bound=Record)
-
-
-def record_of(kind: type[R], source: object, /, **others: Any) -> R:
+def record_of[R: Record](kind: type[R], source: object, /, **others: Any) -> R:
     """Create a record by copying the attributes of the same names from `source`. `others` gives the remaining fields."""
     get_values, in_field_order = _layout(kind, *others)
     return kind(*in_field_order((*get_values(source), *others.values())))  # keywords would take twice as long
@@ -352,7 +345,7 @@ def known_events(events: list[EventRecord]) -> list[EventRecord]:
     return events[unknown[-1] :] if unknown else events
 
 
-def events_after(seq: int, snapshot: Snapshot, kind: type[_E]) -> Iterator[tuple[int, _E, EventRecord]]:
+def events_after[E: Event](seq: int, snapshot: Snapshot, kind: type[E]) -> Iterator[tuple[int, E, EventRecord]]:
     """Yield sequence number, event and record for each event of a kind after `seq` in the snapshot's event log."""
     first = snapshot.seq - len(snapshot.events) + 1
     for number, record in enumerate(snapshot.events, first):

@@ -1,7 +1,5 @@
 """Membership of this node in a cluster's consensus: which cluster it belongs to, who votes, and who leads."""
 
-from __future__ import annotations
-
 import logging
 import math
 from collections.abc import Callable, Iterable

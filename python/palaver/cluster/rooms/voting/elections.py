@@ -1,7 +1,5 @@
 """Timing of elections, and of changes of the voters. openraft keeps both safe, whenever they happen."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from typing import Final

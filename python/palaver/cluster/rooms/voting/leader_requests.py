@@ -1,7 +1,5 @@
 """Requests of a room's owner to the cluster's leader, in batches."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import partial

@@ -1,7 +1,5 @@
 """The leader's part in leases: it reserves them, and logs what its successor must know."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass

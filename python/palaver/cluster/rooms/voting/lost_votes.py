@@ -1,7 +1,5 @@
 """Causes for which machines do not vote, as far as the statuses of the linked members show them."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, Literal, NamedTuple
 

@@ -1,7 +1,5 @@
 """This node's part in the cluster's majority: whether it has joined, whether it reaches a majority, and where its votes go."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from dataclasses import dataclass

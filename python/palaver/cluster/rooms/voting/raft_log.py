@@ -1,7 +1,5 @@
 """Connection of a native Raft replica to this node's links, disk and timers."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass

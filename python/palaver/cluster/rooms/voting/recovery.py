@@ -1,7 +1,5 @@
 """The one way back from a damaged, restored or lost log: machines discard their logs, and begin a new generation."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -4,8 +4,6 @@ Unanimous votes serve the workers of one machine, which no network can split, an
 native core lacks openraft.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import partial

@@ -1,7 +1,5 @@
 """Description of a node as a voter, and the state that it keeps on its disk."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
