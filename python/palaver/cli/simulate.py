@@ -77,7 +77,7 @@ def simulate(  # noqa: PLR0912
     from palaver.core import ArgumentError, simulation_scenarios
     from palaver.core import simulate as run
     from palaver.settings.keys import TextFileError
-    from palaver.settings.load import read_toml
+    from palaver.settings.toml_file import read_toml
 
     ensure_complete_core()
     if scenario == "list":

@@ -19,7 +19,7 @@ from palaver.cluster.membership.invitation import MissingInvitation, read_invita
 from palaver.errors import PalaverError, SettingsError
 from palaver.observe.logs import configure as configure_logs
 from palaver.settings import Settings, Source, reloaded, remarks
-from palaver.settings.load import CREDENTIALS_VARIABLE, credentials
+from palaver.settings.sources import CREDENTIALS_VARIABLE, credentials
 from palaver.settings.workers import Worker, machine_directory
 
 if TYPE_CHECKING:

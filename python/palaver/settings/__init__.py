@@ -27,12 +27,12 @@ from palaver.settings.keys import state_dir as state_dir
 from palaver.settings.live import LiveSettings as LiveSettings
 from palaver.settings.live import Reload as Reload
 from palaver.settings.live import reloaded as reloaded
-from palaver.settings.load import Override as Override
-from palaver.settings.load import Problem as Problem
 from palaver.settings.load import Source as Source
 from palaver.settings.load import load as load
 from palaver.settings.load import read as read
 from palaver.settings.remarks import remarks as remarks
+from palaver.settings.sources import Override as Override
+from palaver.settings.sources import Problem as Problem
 from palaver.settings.workers import Worker as Worker
 from palaver.settings.workers import rulings_file as rulings_file
 from palaver.settings.workers import worker_settings as worker_settings

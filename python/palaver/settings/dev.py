@@ -24,7 +24,8 @@ from palaver.settings.groups import (
     Settings,
 )
 from palaver.settings.keys import dev_keys, state_dir
-from palaver.settings.load import Override, load
+from palaver.settings.load import load
+from palaver.settings.sources import Override
 from palaver.settings.tls import self_signed_certificate
 
 log = logging.getLogger(__name__)

@@ -16,7 +16,8 @@ from palaver.settings.addresses import LOOPBACK
 from palaver.settings.describe import all_settings
 from palaver.settings.dev import LOCAL_PAGES
 from palaver.settings.groups import Settings
-from palaver.settings.load import Override, Source, given_values, load, secret_files
+from palaver.settings.load import Source, given_values, load, secret_files
+from palaver.settings.sources import Override
 from palaver.settings.workers import Worker, worker_settings
 
 if TYPE_CHECKING:

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from palaver.settings.load import KeyPath, key_lines, line_of
+from palaver.settings.toml_lines import KeyPath, key_lines, line_of
 
 DOCUMENT = '''\
 # comment = 1

@@ -7,7 +7,8 @@ import pytest
 
 from palaver.features.app_methods.methods import AppCallTimeout
 from palaver.settings import WebhookSettings
-from palaver.settings.load import Override, read
+from palaver.settings.load import read
+from palaver.settings.sources import Override
 from palaver.webhooks.callbacks import CallbackEventSender
 from palaver.webhooks.http_delivery import HttpEventSender
 

@@ -12,7 +12,7 @@ from msgspec import Meta, Struct
 from palaver.errors import SettingsError
 from palaver.settings.keys import MAX_FILE_BYTES as MAX_FILE_BYTES
 from palaver.settings.keys import TextFileError
-from palaver.settings.load import parse_toml, read_toml
+from palaver.settings.toml_file import parse_toml, read_toml
 
 PRESETS: Final = (
     "relay",
