@@ -13,7 +13,8 @@ from uuid import UUID
 
 import pytest
 
-from palaver.auth.tokens import CACHED_TOKENS, TokenVerifier, mint
+from palaver.auth.token_verifier import CACHED_TOKENS, TokenVerifier
+from palaver.auth.tokens import mint
 from palaver.core import (
     FanoutStrategy,
     GossipStrategy,

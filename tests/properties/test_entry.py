@@ -338,7 +338,7 @@ def do_nothing(*arguments: Any) -> None:
 
 
 STANDINGS = "palaver.rooms.standings"
-RENEWAL = "palaver.auth.tokens.decide_renewal"
+RENEWAL = "palaver.auth.token_expiry_manager.decide_renewal"
 MISTAKES = {
     "a kick keeps the admission": ("palaver.signaling.administration.ModerationService._end_admission", do_nothing),
     "a ban spares the absent": ("palaver.signaling.administration.ModerationService._end_standings", do_nothing),

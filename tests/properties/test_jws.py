@@ -8,7 +8,7 @@ import jwt
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from palaver.auth.tokens import TokenParts, parts_of
+from palaver.auth.token_parts import TokenParts, parts_of
 
 headers = st.dictionaries(
     st.sampled_from(["alg", "typ", "kid", "crit", "b64", "x"]),

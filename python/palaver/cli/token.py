@@ -215,7 +215,7 @@ def _parse_grants(texts: Iterable[str]) -> dict[str, Any]:
 
 def _verify_token(minted: str, auth: AuthSettings, now: float) -> Any:
     """Return the claims of a new token. Raises BadParameter if the node would reject it."""
-    from palaver.auth.tokens import TokenVerifier
+    from palaver.auth.token_verifier import TokenVerifier
     from palaver.protocol.errors import ProtocolError
 
     try:

@@ -10,7 +10,7 @@ from msgspec import Meta, Struct
 
 from palaver.admin import AdminResponse
 from palaver.admin.openapi import STATUS
-from palaver.auth.tokens import parts_of
+from palaver.auth.token_parts import parts_of
 from palaver.gateway.handshake import Request
 from palaver.protocol.types import MAX_WIDE_NAME
 

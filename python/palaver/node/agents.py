@@ -24,7 +24,8 @@ from msgspec import Struct, field
 
 from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.requests import AdminRequest, AdminResponse, decode_response
-from palaver.auth.tokens import KEY_WITHDRAWN, mint_for_room
+from palaver.auth.token_verifier import KEY_WITHDRAWN
+from palaver.auth.tokens import mint_for_room
 from palaver.cluster.links.port import NO_OWNER, NodeIncarnation
 from palaver.cluster.rooms import wire
 from palaver.cluster.rooms.owner_requests import OwnerReplyCallback

@@ -12,7 +12,9 @@ from typing import Final
 from msgspec.structs import replace
 
 from palaver.auth.anonymous import AnonymousAccess
-from palaver.auth.tokens import NO_RENEWAL_LIMIT, TokenVerifier, claims_to_renew, signing_key
+from palaver.auth.token_expiry_manager import claims_to_renew
+from palaver.auth.token_verifier import TokenVerifier
+from palaver.auth.tokens import NO_RENEWAL_LIMIT, signing_key
 from palaver.protocol import events
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.errors import ProtocolError

@@ -7,7 +7,7 @@ from msgspec import Struct
 
 from palaver.auth.anonymous import AnonymousAccess
 from palaver.auth.keys import Keys, load_keys
-from palaver.auth.tokens import TokenVerifier
+from palaver.auth.token_verifier import TokenVerifier
 from palaver.observe.connection_outcomes import ConnectionOutcomes
 from palaver.records.bans import BanStorage, BanStore
 from palaver.records.cluster_clock import ClusterClock

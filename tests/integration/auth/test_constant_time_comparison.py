@@ -8,7 +8,8 @@ import pytest
 from harness.clients.operator import ADMIN_TOKEN
 from harness.processes.node import running_node
 from harness.processes.settings import KEY_ID, SECRET
-from palaver.auth.tokens import TokenVerifier, mint
+from palaver.auth.token_verifier import TokenVerifier
+from palaver.auth.tokens import mint
 from palaver.protocol.errors import ProtocolError
 from palaver.settings import AuthSettings
 

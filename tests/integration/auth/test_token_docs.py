@@ -9,7 +9,8 @@ import pytest
 
 from harness.inputs.permission_tables import CLAIMS, DEFAULT_GRANTS
 from harness.programs.manual import code_blocks
-from palaver.auth.tokens import ParticipantJwtPayload, TokenVerifier, VideoGrants
+from palaver.auth.jwt_payload import ParticipantJwtPayload, VideoGrants
+from palaver.auth.token_verifier import TokenVerifier
 from palaver.rooms.rights import Grants
 from palaver.settings import AuthSettings
 

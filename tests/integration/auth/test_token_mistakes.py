@@ -11,7 +11,7 @@ from harness.inputs.permission_tables import CLAIMS, DEFAULT_GRANTS
 from harness.processes.node import running_node
 from harness.processes.settings import KEY_ID, SECRET
 from harness.programs.npm import link_client, needs_websocket, node_command
-from palaver.auth.tokens import SOURCE_NAMES
+from palaver.auth.jwt_payload import SOURCE_NAMES
 from palaver.base import token_issuing
 from palaver.client import RequestRefused, connect
 from palaver.protocol.types import Role

@@ -13,7 +13,7 @@ from jwt.algorithms import ECAlgorithm, OKPAlgorithm, RSAAlgorithm
 from harness.simulation.plane import Refusal, Stage
 from harness.simulation.slow_media import PendingOffer
 from palaver.auth.keys import MAX_PUBLISHED, published_keys, read_key_set
-from palaver.auth.tokens import KEY_WITHDRAWN, TokenVerifier, UnknownKey
+from palaver.auth.token_verifier import KEY_WITHDRAWN, TokenVerifier, UnknownKey
 from palaver.protocol.errors import ProtocolError
 from palaver.settings import AuthSettings
 

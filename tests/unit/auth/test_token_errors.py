@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from palaver.auth.tokens import TokenVerifier
+from palaver.auth.token_verifier import TokenVerifier
 from palaver.protocol.errors import ProtocolError
 from palaver.settings import AuthSettings
 from unit.auth.test_tokens import NOW, token, verifier

@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from palaver.auth.tokens import claims_of, read_payload
+from palaver.auth.jwt_payload import claims_of, read_payload
 from palaver.protocol.errors import ProtocolError
 from palaver.rooms.rights import Claims
 from properties.test_codec import values

@@ -11,7 +11,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from jwt.utils import base64url_encode
 
 from palaver.auth.keys import load_keys
-from palaver.auth.tokens import TokenTimeError, TokenVerifier
+from palaver.auth.token_verifier import TokenTimeError, TokenVerifier
 from palaver.errors import SettingsError
 from palaver.protocol.errors import ProtocolError
 from palaver.rooms.rights import Grants

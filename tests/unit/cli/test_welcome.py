@@ -8,7 +8,7 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 from msgspec.structs import replace
 
-from palaver.auth.tokens import TokenVerifier
+from palaver.auth.token_verifier import TokenVerifier
 from palaver.cli.dev import add_short_links, anonymous_options, information_text, node_information, own_command
 from palaver.http.side_port import ShortLinks
 from palaver.settings import AuthSettings, HttpSettings, NodeSettings, Settings

@@ -15,7 +15,7 @@ from livekit.protocol import agent_dispatch, egress, ingress, models, room, rtc,
 from harness.processes.node import running_node
 from harness.processes.settings import KEY_ID, SECRET
 from harness.simulation.webhook_cluster import WebhookCluster
-from palaver.auth.tokens import BaseJwtPayload, VideoGrants
+from palaver.auth.jwt_payload import BaseJwtPayload, VideoGrants
 from palaver.doors.livekit.agent_worker import UNSUPPORTED_OPTIONS
 from palaver.doors.livekit.participant import SIMULATED_LEAVES
 from palaver.doors.livekit.request_fields import REQUEST_FIELDS, unsupported_fields

@@ -10,7 +10,7 @@ from harness.processes.settings import KEY_ID, SECRET, node_settings
 from harness.simulation.nodes import Cluster
 from harness.simulation.plane import Client, Stage
 from harness.simulation.slow_media import SlowMedia
-from palaver.auth.tokens import TokenVerifier
+from palaver.auth.token_verifier import TokenVerifier
 from palaver.base.token_issuing import issue_token
 from palaver.protocol.methods.invitation import CreateInvitation
 from palaver.protocol.types import Role

@@ -11,7 +11,8 @@ from msgspec.structs import replace
 
 from harness.processes.settings import KEY_ID, SECRET, node_settings
 from harness.simulation.plane import Client, Refusal, Stage
-from palaver.auth.tokens import KEY_WITHDRAWN, NO_RENEWAL_LIMIT, mint, mint_for_room
+from palaver.auth.token_verifier import KEY_WITHDRAWN
+from palaver.auth.tokens import NO_RENEWAL_LIMIT, mint, mint_for_room
 from palaver.cluster.rooms.replica.snapshot import restore_room, take_snapshot
 from palaver.features.agents.feature import Agents
 from palaver.features.recording.state import RecordingState

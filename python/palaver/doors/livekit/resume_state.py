@@ -7,7 +7,7 @@ from typing import Annotated, Final
 import msgspec
 from msgspec import Meta, Struct
 
-from palaver.auth.tokens import TokenVerifier
+from palaver.auth.token_verifier import TokenVerifier
 from palaver.doors.requests import claims_of
 
 VERSION_STEP: Final = 100_000

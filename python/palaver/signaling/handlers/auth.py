@@ -1,21 +1,14 @@
 """Authentication with tokens, invitations and anonymous passes, renewal of tokens, and disconnection after repeated failures."""
 
 import logging
+from collections import Counter, deque
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from dataclasses import dataclass
 from typing import Any, Final, get_args
 
 from palaver.auth.anonymous import PASS_PREFIX, AnonymousAccess
-from palaver.auth.tokens import (
-    ACCEPTED,
-    KEY_WITHDRAWN,
-    TokenExpiryManager,
-    TokenStatistics,
-    TokenTimeError,
-    TokenVerifier,
-    UnknownKey,
-    claims_to_renew,
-)
+from palaver.auth.token_expiry_manager import TokenExpiryManager, claims_to_renew
+from palaver.auth.token_verifier import KEY_WITHDRAWN, TokenTimeError, TokenVerifier, UnknownKey
 from palaver.base.construction import part_of_node
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.codec import MAX_BATCH, MAX_NESTING
@@ -500,3 +493,45 @@ def _claims_json(claims: Claims) -> dict[str, Any]:
         "expiresAt": int(claims.expires_at),
         "grants": claims.wire_grants(),
     }
+
+
+MINUTE: Final = 60.0
+STATISTICS_MINUTES: Final = 10
+"""Period over which accepted and rejected tokens are compared for the node's health report, in minutes."""
+NORMAL_REFUSALS: Final = 10
+"""Number of rejected tokens within STATISTICS_MINUTES that the health report tolerates, since outdated join links cause some."""
+ACCEPTED: Final = "accepted"
+
+
+class TokenStatistics:
+    """Counts of accepted and rejected tokens, for metrics and for detecting a misconfigured issuer."""
+
+    def __init__(self, clock: Callable[[], float]) -> None:
+        self.totals: dict[str, int] = {}
+        """Number of presented tokens since the start, by outcome: "accepted" or the reason of the error."""
+        self._clock = clock
+        self._recent: deque[tuple[float, Counter[str]]] = deque(maxlen=STATISTICS_MINUTES)
+        """Counters for each of the last minutes in which tokens were presented, oldest first."""
+        self._messages: dict[str, str] = {}
+        """Last error message by reason."""
+
+    def count(self, outcome: str, message: str = "") -> None:
+        """Count a presented token. `message` is the error message that a refused client received."""
+        self.totals[outcome] = self.totals.get(outcome, 0) + 1
+        self._messages[outcome] = message
+        minute = self._clock() // MINUTE
+        if not self._recent or self._recent[-1][0] != minute:
+            self._recent.append((minute, Counter()))
+        self._recent[-1][1][outcome] += 1
+
+    def why_refused(self) -> str | None:
+        """Return the message of the most frequent refusal if more tokens were recently refused than accepted, or else None."""
+        oldest = self._clock() // MINUTE - STATISTICS_MINUTES
+        refused: Counter[str] = Counter()
+        for minute, outcomes in self._recent:
+            if minute > oldest:
+                refused.update(outcomes)
+        accepted = refused.pop(ACCEPTED, 0)
+        if refused.total() <= max(NORMAL_REFUSALS, accepted):
+            return None
+        return self._messages[refused.most_common(1)[0][0]]

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from palaver.auth.tokens import CACHED_TOKENS
+from palaver.auth.token_verifier import CACHED_TOKENS
 from palaver.cli.bench.plan import TICKET, WORD, Message, Plan
 from palaver.cli.bench.plan_builder import JOIN_TOKENS, MAX_CONNECTIONS_PER_ADDRESS, NodeUnderTest, build_plan
 from palaver.cli.bench.sample_sdp import LINES, candidate, offer

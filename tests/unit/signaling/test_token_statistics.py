@@ -3,7 +3,7 @@
 import pytest
 
 from harness.simulation.clock import Clock
-from palaver.auth.tokens import MINUTE, NORMAL_REFUSALS, STATISTICS_MINUTES, TokenStatistics
+from palaver.signaling.handlers.auth import MINUTE, NORMAL_REFUSALS, STATISTICS_MINUTES, TokenStatistics
 
 
 @pytest.fixture
