@@ -2,7 +2,6 @@
 
     make bench-people                                            # prints the table; --write puts it into docs/load-testing.md
     make bench-people ARGS="--earlier ../old/.venv/bin/python"   # in turns with the nodes and the client of 0.6
-    make bench-people ARGS=--memory                              # the memory of a node two minutes after everybody has left
     make bench-people ARGS=--resume                              # the time to resume after a killed worker; takes --earlier
     make bench-hold                                              # holds up to 100,000 for five minutes, then kills a worker
 
@@ -19,7 +18,6 @@ import sys
 import time
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
 from statistics import median
@@ -70,10 +68,6 @@ QUICK_RESUME_PEOPLE: Final = 80
 """Number of people with which the killed worker almost certainly has a call."""
 RESUME_BARS: Final = 0.6, 0.3
 """Bar and goal for the median time to resume after a kill, divided by that of 0.8."""
-EMPTY_SECONDS: Final = 120
-"""Time from the last leave until --memory measures."""
-MEMORY_BARS: Final = 1.4, 1.2
-"""Bar and goal for the memory of a node that is empty again, divided by its memory before the first join."""
 
 
 class Workload(NamedTuple):
@@ -131,11 +125,6 @@ class CallNode:
         self.worker_pids: list[int] = [worker["pid"] for worker in workers]
         self.processes = ServerProcess(self.node.pid, *self.worker_pids)
         self._cpu = self._time = 0.0
-
-    def resident_mib(self) -> float:
-        if (memory := self.processes.memory()) is None:
-            raise WorkMissing("a process of the node has ended")
-        return memory / 2**20
 
     def lap(self) -> tuple[float, float]:
         """Return the CPU time of all processes and the elapsed time since the previous call, in seconds."""
@@ -352,37 +341,6 @@ def compare_recoveries(chosen: argparse.Namespace) -> Iterator[Row]:
     yield Row("seats lost", f"{lost:,}", check=check_condition("0", lost == 0))
 
 
-def memory_after_peak(chosen: argparse.Namespace) -> Iterator[Row]:
-    """Let people join and leave at nodes with and without workers, and compare their resident memory before and afterwards."""
-    calls = CallsStage(sessions=8 if chosen.quick else chosen.people or PEOPLE)
-    delay = 0 if chosen.quick else EMPTY_SECONDS
-
-    def read_later(server: CallNode) -> float:
-        time.sleep(delay)
-        return server.resident_mib()
-
-    with ExitStack() as stack, ThreadPoolExecutor() as readers:
-        emptied = []
-        for what, workers in ("one process", 1), ("two workers", 2), ("four workers", 4):
-            server = CallNode(stack, Workload(calls, workers), os.sched_getaffinity(0))
-            load, before = CallLoad(stack, server.node, calls, PROBE_SECONDS), server.resident_mib()
-            load.prepare(calls.sessions)
-            load.join()
-            load.measure()
-            peak = server.resident_mib()
-            load.leave()
-            print_progress(f"  {what}: everybody has left")
-            emptied.append((what, before, peak, readers.submit(read_later, server)))
-        for what, before, peak, reading in emptied:
-            after = reading.result()
-            yield Row(
-                f"memory before; with; after {calls.sessions:,} people, {what}",
-                f"{before:.0f}; {peak:.0f}; {after:.0f} MiB",
-                ratio=f"{after / before:.2f}",
-                check=check_bars(after / before, MEMORY_BARS),
-            )
-
-
 def parse_options() -> argparse.Namespace:
     parser = options(__doc__)
     add_part_options(parser, PARTS, [*PARTS])
@@ -392,13 +350,10 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument("--seconds", type=float, help=f"duration of a measurement (10; {HOLD_SECONDS} with --hold)")
     parser.add_argument("--hold", type=int, metavar="PEOPLE", help="hold up to so many people, and then kill a worker")
     parser.add_argument("--workers", type=int, help=f"for --hold (one for {PEOPLE_PER_WORKER:,} people, at least 3)")
-    parser.add_argument("--memory", action="store_true", help="measure the memory before and after a peak")
     parser.add_argument("--resume", action="store_true", help=f"kill one of two workers with {RESUME_PEOPLE:,} people")
     chosen = parser.parse_args()
-    if chosen.resume and (chosen.hold or chosen.memory or chosen.write):
-        parser.error("--resume excludes --hold, --memory and --write")
-    if chosen.memory and (chosen.hold or chosen.earlier or chosen.write):
-        parser.error("--memory excludes --hold, --earlier and --write")
+    if chosen.resume and (chosen.hold or chosen.write):
+        parser.error("--resume excludes --hold and --write")
     if (chosen.hold or chosen.people or 0) % CallsStage().room_size:
         parser.error("the number of people must fill calls of four")
     if chosen.hold and (chosen.earlier or chosen.people):
@@ -412,8 +367,6 @@ def main() -> int:
     chosen = parse_options()
     if chosen.resume:
         return report(Section("", describe_origin("bench-people ARGS=--resume"), [*compare_recoveries(chosen)]), chosen)
-    if chosen.memory:
-        return report(Section("", describe_origin("bench-people ARGS=--memory"), [*memory_after_peak(chosen)]), chosen)
     if not chosen.hold:
         origin = f"{describe_origin('bench-people')} Rounds: {chosen.rounds}."
         section = Section("people", origin, [*compare(chosen)])

@@ -8,7 +8,7 @@ import signal
 import socket
 import sys
 from collections.abc import Awaitable, Callable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from functools import partial
 from itertools import count
 from pathlib import Path
@@ -43,9 +43,6 @@ MIN_FREED_OBJECTS: Final = 10_000
 """Number of freed objects from which a peak counts as over. A person in a call has about 200."""
 MIN_FREED_SHARE: Final = 1 / 64
 """Share of the highest peak that a later one must reach, because each release visits the memory of the highest."""
-SHRINK_PAUSE_SECONDS: Final = 0.005
-MAX_COLLECTED_OBJECTS: Final = 150_000
-"""Number of objects since the start up to which a garbage collection follows a peak. More would hold up the remaining calls."""
 M_TRIM_THRESHOLD: Final = -1
 """Number of the mallopt(3) parameter that sets how much free memory the heap keeps."""
 M_MMAP_THRESHOLD: Final = -3
@@ -225,16 +222,12 @@ class HeapTrimmer:
     malloc shrinks its heap only at the end, so one small block there keeps the buffers of many simultaneous offers resident.
     Trimming waits for the end of the burst, which would otherwise fault the same pages in again.
 
-    A single Python object keeps its pool of 16 KiB resident, so one cached object for each departed client keeps most pools.
-    `drop_caches` must free such objects, and has until the next count to finish.
+    `drop_caches` must free what is cached about departed clients, and has until the next count to finish.
     """
 
     def __init__(self, drop_caches: Callable[[], None] = lambda: None) -> None:
         import ctypes
 
-        from palaver.cli.object_pools import ParkedPools
-
-        self._pools = ParkedPools()
         self._drop_caches = drop_caches
         self._initial_objects = sys.getallocatedblocks()
         self._peak_objects = 0
@@ -246,21 +239,17 @@ class HeapTrimmer:
         self._faulted_at_trim = self._faulted_at_check = faulted_bytes()
 
     async def run(self) -> None:
-        import asyncio
 
         from palaver.base.ticks import next_tick
 
         for number in count(1):
             await next_tick(TRIM_CHECK_SECONDS)
             self.check()
-            with suppress(OSError):  # no file descriptor is left for reading /proc
-                for _ in self._pools.unpark() if self._pools.is_needed else ():
-                    await asyncio.sleep(0)
-                for _ in () if number % CHECKS_PER_COUNT else self.shrink_after_peak():
-                    await asyncio.sleep(SHRINK_PAUSE_SECONDS)
+            if not number % CHECKS_PER_COUNT:
+                self.shrink_after_peak()
 
-    def shrink_after_peak(self) -> Iterator[None]:
-        """Count Python's objects. Drop the caches if their number has halved, and release memory in steps once it is steady."""
+    def shrink_after_peak(self) -> None:
+        """Count Python's objects. Drop the caches if their number has halved, and trim the heap once it is steady."""
         objects = sys.getallocatedblocks() - self._initial_objects
         self._peak_objects = max(self._peak_objects, objects)
         self._min_freed = max(self._min_freed, objects * MIN_FREED_SHARE)
@@ -269,14 +258,8 @@ class HeapTrimmer:
             self._drop_caches()
         elif self._has_dropped_caches:
             self._has_dropped_caches = False
-            if objects <= MAX_COLLECTED_OBJECTS:
-                # The cache of attributes keeps the names that native code has looked up.
-                getattr(sys, "_clear_internal_caches", sys._clear_type_cache)()
-                gc.collect()  # also empties the interpreter's free lists
-                yield
             if self._trim is not None:
                 self._trim(0)
-            yield from self._pools.park()
 
     def check(self) -> None:
         faulted = faulted_bytes()

@@ -350,7 +350,7 @@ class SignalingPlane:
             self.auth.token_expiry.check_keys()
 
     def forget_departed(self) -> None:
-        """Drop what is only cached about departed clients, in the background. Such objects keep their pools resident."""
+        """Drop what is only cached about departed clients, in the background."""
 
         def steps() -> Steps:
             self.verifier.clear_cache()

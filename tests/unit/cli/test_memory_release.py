@@ -1,7 +1,6 @@
 """Memory that a node no longer needs goes back to the system."""
 
 import gc
-import os
 import platform
 import subprocess
 import sys
@@ -10,12 +9,11 @@ from types import FunctionType, ModuleType
 import pytest
 
 from harness.simulation.plane import Stage
-from palaver.cli.object_pools import can_park_pools
 from palaver.signaling.message import RateLimitTable
 
 BUSY = """
 from pathlib import Path
-from palaver.cli.node_process import give_memory_back
+from palaver.cli.node_process import release_free_memory
 
 def resident() -> int:
     return int(Path("/proc/self/statm").read_text().split()[1]) * 4096
@@ -45,37 +43,23 @@ for _ in range(2):
     print(resident() - before)
 """
 
-PEAKS = """
-import random
+PEAK = """
 from pathlib import Path
 from palaver.cli.node_process import HeapTrimmer
 
-def memory() -> list[int]:
-    return [int(pages) for pages in Path("/proc/self/statm").read_text().split()[:2]]
+def resident() -> int:
+    return int(Path("/proc/self/statm").read_text().split()[1]) * 4096
 
-def create(number: int) -> bytes:
-    return bytes([number % 251]) * (number % 478 + 2)
-
-cache, survivors, chance = [], {}, random.Random(0)
-trimmer, before = HeapTrimmer(cache.clear), memory()
-for peak in range(3):
-    clients = []
-    for number in range(150_000):
-        clients.append(create(number))
-        if number % 1000 == 0 and trimmer._pools.is_needed:
-            list(trimmer._pools.unpark())
-    cache += clients[::19]
-    survivors = {number: clients[number] for number in range(peak, len(clients), 1500)}
-    list(trimmer.shrink_after_peak())
-    full = memory()
-    assert all(client == create(number) for number, client in enumerate(clients))
-    del clients
-    for _ in range(3):
-        for _ in trimmer.shrink_after_peak():  # other code allocates between the steps, also blocks of the largest size
-            for number in chance.randrange(10**6), chance.randrange(1000) * 478 + 477:
-                survivors[number] = create(number)
-    assert all(survivor == create(number) for number, survivor in survivors.items())
-    print(full[0] - before[0], full[1] - before[1], memory()[1] - before[1])
+cache = []
+trimmer, before = HeapTrimmer(cache.clear), resident()
+clients = [[bytearray(2000)] for _ in range(20_000)]
+cache += clients[::3]
+last = clients[-1]  # stays at the end of the heap
+trimmer.shrink_after_peak()
+del clients
+for _ in range(3):
+    trimmer.shrink_after_peak()
+    print(resident() - before)
 """
 
 
@@ -91,8 +75,8 @@ def freed(call: str) -> int:
 
 @pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="mallopt is glibc's")
 def test_node_process_returns_large_freed_memory_blocks_to_the_os() -> None:
-    assert freed("give_memory_back()") > 24_000_000
-    assert freed("") < 1_000_000, "glibc does so by itself: give_memory_back is not needed any more"
+    assert freed("release_free_memory()") > 24_000_000
+    assert freed("") < 1_000_000, "glibc does so by itself: release_free_memory is not needed any more"
 
 
 @pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="mallopt is glibc's")
@@ -105,21 +89,9 @@ def test_holes_in_the_heap_return_to_the_os_only_after_a_large_burst_has_ended(o
 
 
 @pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="reads /proc, and trims glibc's heap")
-def test_memory_returns_after_each_peak_although_objects_survive_in_all_arenas() -> None:
-    assert can_park_pools(), "compare object_pools.py with this Python's obmalloc.c, and raise NEWEST_PYTHON"
-    output = subprocess.check_output([sys.executable, "-c", PEAKS], text=True)
-    mapped, full, empty = zip(*(map(int, line.split()) for line in output.splitlines()), strict=True)
-    assert max(empty) < 0.25 * full[0]
-    assert max(full) < 1.2 * full[0]
-    assert max(mapped) < 1.4 * mapped[0], "later peaks must reuse the arenas of the first"
-
-
-@pytest.mark.parametrize(
-    "variable", [{"PYTHONMALLOC": "malloc"}, {"PYTHONMALLOC": "debug"}, {"PYTHONTRACEMALLOC": "1"}]
-)
-def test_pools_of_another_allocator_are_left_alone(variable: dict[str, str]) -> None:
-    code = "from palaver.cli.object_pools import ParkedPools; assert not list(ParkedPools().park())"
-    subprocess.run([sys.executable, "-c", code], env=os.environ | variable, check=True)
+def test_caches_are_dropped_and_the_heap_is_trimmed_after_a_peak() -> None:
+    at_first_count, _, at_last_count = map(int, subprocess.check_output([sys.executable, "-c", PEAK]).split())
+    assert at_last_count < at_first_count / 4
 
 
 def test_plane_keeps_no_object_for_each_departed_client() -> None:
