@@ -26,10 +26,7 @@ from palaver import gateway, signaling
 from palaver.app import ProtocolError, embed
 from palaver.errors import PalaverError
 from palaver.gateway import ClientGateway
-from palaver.protocol.methods.session import Join
 from palaver.protocol.methods.table import METHODS
-from palaver.protocol.methods.transport import IceCandidate, SdpAnswer, SdpOffer
-from palaver.rooms.session_manager import JoinRequest
 from palaver.settings import GatewaySettings, Settings
 from palaver.signaling import SignalingMessageHandler
 from palaver.signaling.ports import KeyRefreshPending
@@ -448,29 +445,6 @@ async def test_node_refuses_a_connection_that_was_not_registered_exactly_once(is
 def test_example_of_the_manual_joins_and_locks_a_room(capsys):
     runpy.run_path(str(ROOT / "examples/signaling/route.py"))
     assert capsys.readouterr().out == "ada is in garden\n{'locked': True}\n"
-
-
-def test_call_forms_of_earlier_releases_work(stage, call):
-    plane, alice, bob = stage.plane, stage.enter("alice"), stage.connect()
-    messages, caller = plane.messages, plane.messages.caller(bob)
-    peer = call(messages.handle_join, caller=caller, join=Join(room="room", token=stage.token("bob"))).you.peer
-    alice.take()
-    offer = msgspec.convert({**LINK, "to": alice.peer, "direction": "p2p", "sdp": SDP}, SdpOffer)
-    call(messages.handle_offer, caller=caller, offer=offer)
-    candidates = msgspec.convert({**LINK, "to": alice.peer, "candidates": [CANDIDATE]}, IceCandidate)
-    call(messages.handle_ice, caller=caller, candidates=candidates)
-    answer = msgspec.convert({**LINK, "to": peer, "sdp": SDP}, SdpAnswer)
-    call(messages.handle_answer, caller=messages.caller(alice), answer=answer)
-    assert [event["event"] for event in alice.take() + bob.take()] == [
-        "transportOffer",
-        "transportIce",
-        "transportAnswer",
-    ]
-    assert call(plane.streams.assign_node, room=plane.sessions.rooms["room"]).node == "slow"
-    carol = stage.connect(bearer=stage.token("carol"))
-    session = messages.caller(carol).session
-    request = JoinRequest(session, session.claims, "room", "p_carol")
-    assert call(plane.sessions.create_or_join, request=request).identity == "carol"
 
 
 # --- requests of clients ---

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.sdp.text import ParsedSdp, SdpError
-from palaver.signaling.media import check_sdp
+from palaver.signaling.media_negotiator import check_sdp
 
 pieces = st.sampled_from(["v=0", "a=x", "m=", "=", "a", "", "é=1", "Z=1", "a=\0", "a=é", " a=1"])
 ends = st.sampled_from(["\r\n", "\n", "\r", "\r\r\n", "\n\r", ""])

@@ -14,7 +14,7 @@ from palaver.doors.guard import AdmittedHttpRequest
 from palaver.doors.requests import bearer_of
 from palaver.protocol.types import IceServer
 from palaver.rooms.rights import ANONYMOUS_PREFIX, Claims
-from palaver.signaling.media import ice_servers
+from palaver.signaling.ice_servers import ice_servers
 from palaver.signaling.plane import SignalingPlane
 
 PATH: Final = "/ice-servers"

@@ -13,7 +13,7 @@ from palaver.base.tasks import TaskSet
 from palaver.features.app_methods.methods import AppCall, AppCallTimeout, CallKey
 from palaver.observe.logs import current_traceparent, trace_context
 from palaver.protocol.errors import AppMethodError, NodeBusyError, ProtocolError
-from palaver.signaling.media import BUSY_RETRY_MS
+from palaver.signaling.media_negotiator import BUSY_RETRY_MS
 
 MAX_RUNNING_CALLS: Final = 1_000
 """Maximum number of handlers that run at once, including those that have been cancelled but have not ended yet."""

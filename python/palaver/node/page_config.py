@@ -6,7 +6,7 @@ from typing import Any
 from palaver.settings import Settings, Worker
 from palaver.settings.addresses import ANY_ADDRESS, LOOPBACK, url_host
 from palaver.settings.workers import worker_urls
-from palaver.signaling.media import open_server
+from palaver.signaling.ice_servers import open_server
 
 
 def page_config(

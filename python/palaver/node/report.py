@@ -19,7 +19,7 @@ from palaver.settings import Settings, remarks
 from palaver.settings.addresses import local_address, redacted_source, redacted_url
 from palaver.settings.describe import all_settings
 from palaver.settings.nats import redacted_servers
-from palaver.signaling.media import ice_servers
+from palaver.signaling.ice_servers import ice_servers
 
 if TYPE_CHECKING:
     from palaver.node.parts import NodeParts

@@ -32,7 +32,7 @@ TypedName = Annotated[str, Meta(max_length=128, extra_json_schema=_TEXT, extra=F
 MAX_TOKEN_BYTES: Final = 16 * 1024
 Token = Annotated[str, Meta(min_length=1, max_length=MAX_TOKEN_BYTES)]
 Sdp = Annotated[str, Meta(min_length=1)]
-"""Session description. Its size and syntax are checked later, by `signaling.media.check_sdp`."""
+"""Session description. Its size and syntax are checked later, by `signaling.media_negotiator.check_sdp`."""
 CandidateLine = Annotated[str, Meta(max_length=1024, extra_json_schema=_TEXT)]
 Mid = Annotated[str, Meta(max_length=128, extra_json_schema=_TEXT)]
 LineIndex = Annotated[int, Meta(ge=0, le=65535)]

@@ -20,10 +20,10 @@ if TYPE_CHECKING:
     from palaver.signaling.handlers.room_admin import RoomAdminHandler
     from palaver.signaling.handlers.session import SessionHandler
     from palaver.signaling.handlers.transport import TransportHandler
-    from palaver.signaling.media import StreamRouter
     from palaver.signaling.message import Message
     from palaver.signaling.message_handler import SignalingMessageHandler
     from palaver.signaling.router import SignalingRouter
+    from palaver.signaling.stream_router import StreamRouter
 else:
     __getattr__ = lazy_getattr(
         {
@@ -38,10 +38,10 @@ else:
             "palaver.signaling.handlers.room_admin": ["RoomAdminHandler"],
             "palaver.signaling.handlers.session": ["SessionHandler"],
             "palaver.signaling.handlers.transport": ["TransportHandler"],
-            "palaver.signaling.media": ["StreamRouter"],
             "palaver.signaling.message": ["Message"],
             "palaver.signaling.message_handler": ["SignalingMessageHandler"],
             "palaver.signaling.router": ["SignalingRouter"],
+            "palaver.signaling.stream_router": ["StreamRouter"],
         }
     )
 

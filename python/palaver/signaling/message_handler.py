@@ -40,7 +40,7 @@ from palaver.signaling.admission import (
 )
 from palaver.signaling.handlers.auth import AuthHandler
 from palaver.signaling.join_queue import wait_behind_join
-from palaver.signaling.media import BUSY_RETRY_MS
+from palaver.signaling.media_negotiator import BUSY_RETRY_MS
 from palaver.signaling.message import (
     MAX_BACKLOG_BYTES,
     ClientBacklog,

@@ -29,7 +29,7 @@ from palaver.rooms.rules.kinds import mute_values
 from palaver.rooms.session import SignalingSession
 from palaver.settings import LiveSettings
 from palaver.signaling.administration import MOVED, OPERATOR, ModerationService, Principal
-from palaver.signaling.media import StreamRouter
+from palaver.signaling.stream_router import StreamRouter
 
 FOLLOW_SECONDS: Final = 10
 """Time after which a moved participant is removed from its previous room, in seconds."""

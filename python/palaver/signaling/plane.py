@@ -35,18 +35,15 @@ from palaver.signaling.handlers.producer import ProducerHandler
 from palaver.signaling.handlers.room_admin import RoomAdminHandler
 from palaver.signaling.handlers.session import SessionHandler
 from palaver.signaling.handlers.transport import TransportHandler
-from palaver.signaling.media import (
-    MediaEventHandler,
-    MediaNegotiator,
-    ProducerManager,
-    StreamRouter,
-    TimeLimitedAwait,
-)
+from palaver.signaling.media_event_handler import MediaEventHandler
+from palaver.signaling.media_negotiator import MediaNegotiator, TimeLimitedAwait
 from palaver.signaling.message_handler import SignalingMessageHandler
 from palaver.signaling.moves import ParticipantMoves
 from palaver.signaling.ports import ClientForwarder, JoinPolicy, MediaNode, RoomDirectory, Tracer
 from palaver.signaling.prepared_rooms import PreparedRooms
+from palaver.signaling.producer_manager import ProducerManager
 from palaver.signaling.router import RoomQueryHandler, SignalingRouter
+from palaver.signaling.stream_router import StreamRouter
 
 RESUME_DELAY_SECONDS: Final = 1.0
 """Time for which a node must be behind without a break before grace periods are prolonged, in seconds."""

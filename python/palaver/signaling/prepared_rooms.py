@@ -39,7 +39,7 @@ from palaver.rooms.session_manager import SessionManager
 from palaver.rooms.timers import Timer
 from palaver.signaling.administration import OPERATOR, ModerationService, Principal, check_not_moved
 from palaver.signaling.admission import changed_attributes, check_attributes
-from palaver.signaling.media import StreamRouter
+from palaver.signaling.stream_router import StreamRouter
 
 ENTRY_KIND: Final = "room"
 ROOM_EXPIRED: Final = "the room has expired"

@@ -1,7 +1,7 @@
 //! Syntax check of an SDP (RFC 8866 § 5) before it is relayed or applied.
 //!
-//! `palaver/signaling/media.py` reports errors to clients. `sdp_sections` splits an SDP that is applied on this node into the
-//! same lines; a test in `tests/properties` compares the two.
+//! `palaver/signaling/media_negotiator.py` reports errors to clients. `sdp_sections` splits an SDP that is applied on this node
+//! into the same lines; a test in `tests/properties` compares the two.
 
 use memchr::{memchr, memchr2, memchr3};
 

@@ -21,7 +21,7 @@ from palaver.doors import guard
 from palaver.doors.client import InProcessClient
 from palaver.protocol.errors import NodeBusyError
 from palaver.signaling import join_queue
-from palaver.signaling.media import MediaNegotiator
+from palaver.signaling.media_negotiator import MediaNegotiator
 
 pytestmark = pytest.mark.uvloop
 

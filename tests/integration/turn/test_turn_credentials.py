@@ -21,7 +21,7 @@ from palaver.client.transport import new_connection
 from palaver.protocol.types import IceServer
 from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings
-from palaver.signaling.media import StreamRouter
+from palaver.signaling.stream_router import StreamRouter
 
 pytestmark = [needs_coturn, pytest.mark.usefixtures("programs")]
 

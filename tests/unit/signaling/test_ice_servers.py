@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from palaver.settings import MediaSettings
-from palaver.signaling.media import MAX_TURN_NAME, ice_servers, turn_name
+from palaver.signaling.ice_servers import MAX_TURN_NAME, ice_servers, turn_name
 
 
 @pytest.mark.parametrize("identity", ["alice", "a.b@example.org", "user:42", "x" * MAX_TURN_NAME])

@@ -11,7 +11,7 @@ from palaver.protocol.methods.session import KEEP_WAITING_SECONDS
 from palaver.rooms.session_manager import MAX_GRACE_EXTENSION_SECONDS
 from palaver.signaling import join_queue
 from palaver.signaling.join_queue import MAX_BYTES_BEHIND_JOIN
-from palaver.signaling.media import SLOW_REQUESTS, MediaNegotiator
+from palaver.signaling.media_negotiator import SLOW_REQUESTS, MediaNegotiator
 from palaver.signaling.plane import NodePressure
 
 TICK = 0.05

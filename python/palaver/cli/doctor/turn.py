@@ -19,7 +19,7 @@ from palaver.cli.system_processes import locker_of
 from palaver.node.state_lock import LOCK_FILE
 from palaver.protocol.types import IceServer
 from palaver.settings import Settings
-from palaver.signaling.media import ice_servers
+from palaver.signaling.ice_servers import ice_servers
 
 REFUSAL_SECONDS: Final = 0.3
 """Time to wait for an ICMP "port unreachable" in reply to a STUN request to a TURN server, in seconds.

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 
 from palaver.protocol.sdp.text import MAX_SECTIONS, ParsedSdp
 from palaver.settings import LiveSettings
-from palaver.signaling.media import SHARED_TRANSPORT_FACTOR
+from palaver.signaling.media_negotiator import SHARED_TRANSPORT_FACTOR
 
 RECEIVING_SHARE: Final = 0.8
 """Part of the sections and bytes of an SDP up to which the node asks for sections. The rest is for what the client publishes."""

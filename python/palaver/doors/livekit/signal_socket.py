@@ -15,7 +15,7 @@ from palaver.doors.guard import AdmittedUpgrade
 from palaver.doors.livekit.parsing import parse_protobuf
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.errors import ProtocolError
-from palaver.signaling.media import SHARED_TRANSPORT_FACTOR
+from palaver.signaling.media_negotiator import SHARED_TRANSPORT_FACTOR
 
 PING_SECONDS: Final = 5
 """Interval at which clients send pings, in seconds."""

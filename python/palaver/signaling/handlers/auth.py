@@ -36,7 +36,6 @@ from palaver.signaling.admission import (
     require_moderator,
     require_publishing,
 )
-from palaver.signaling.media import StreamRouter
 from palaver.signaling.message import (
     AnonymousLimits,
     ClientConnectionState,
@@ -49,6 +48,7 @@ from palaver.signaling.message import (
     ask_again,
 )
 from palaver.signaling.ports import KeyRefreshPending, anonymous_handshake
+from palaver.signaling.stream_router import StreamRouter
 
 log = logging.getLogger(__name__)
 

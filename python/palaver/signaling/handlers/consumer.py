@@ -23,8 +23,9 @@ from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
 from palaver.rooms.tracks import MAX_LAYER, Consumer
 from palaver.settings import LiveSettings
-from palaver.signaling.media import ProducerManager, StreamRouter, declare_consumer
 from palaver.signaling.message import HandlerMethod, Message
+from palaver.signaling.producer_manager import ProducerManager
+from palaver.signaling.stream_router import StreamRouter, declare_consumer
 
 DEFAULT_CODECS: Final = {"audio": "opus", "video": "VP8", "data": ""}
 """Codec that is assumed for a producer that has declared none, by kind."""

@@ -15,9 +15,9 @@ from palaver.rooms.fault_injection import MAX_ACTIVE, Fault
 from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings
 from palaver.signaling.admission import require_grant
-from palaver.signaling.media import StreamRouter
 from palaver.signaling.message import HandlerMethod, Message
 from palaver.signaling.ports import RoomDirectory
+from palaver.signaling.stream_router import StreamRouter
 
 log = logging.getLogger(__name__)
 

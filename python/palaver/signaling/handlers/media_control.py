@@ -42,8 +42,8 @@ from palaver.signaling.administration import (
     unmute_in_steps,
 )
 from palaver.signaling.admission import require_publishing
-from palaver.signaling.media import StreamRouter, client_address
 from palaver.signaling.message import HandlerMethod, Message, Resume, Wait
+from palaver.signaling.stream_router import StreamRouter, client_address
 
 log = logging.getLogger(__name__)
 

@@ -22,8 +22,8 @@ from palaver.rooms.participant import Participant, request_key
 from palaver.rooms.room import Room
 from palaver.rooms.rules.kinds import mute_values
 from palaver.rooms.tracks import Producer
-from palaver.signaling.media import ProducerManager, check_source
 from palaver.signaling.message import HandlerMethod, Message
+from palaver.signaling.producer_manager import ProducerManager, check_source
 
 
 @part_of_node("node.router.route(message)")

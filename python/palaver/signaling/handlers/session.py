@@ -73,7 +73,7 @@ from palaver.signaling.admission import (
     require_moderator,
 )
 from palaver.signaling.feature import SignalingFeature
-from palaver.signaling.media import MediaNegotiator, ProducerManager, StreamRouter, client_address, retry_at_media_nodes
+from palaver.signaling.media_negotiator import MediaNegotiator, retry_at_media_nodes
 from palaver.signaling.message import NO_NODES, ClientConnectionState, Forward, HandlerMethod, Message, Outcome, Wait
 from palaver.signaling.ports import (
     ClientForwarder,
@@ -83,6 +83,8 @@ from palaver.signaling.ports import (
     RoomOwnedByOtherNode,
     SfuTransportId,
 )
+from palaver.signaling.producer_manager import ProducerManager
+from palaver.signaling.stream_router import StreamRouter, client_address
 
 JOINS_IN_FLIGHT: Final = 4
 """Maximum number of joins of one identity that wait for the media node or the application's authorization. Such joins use

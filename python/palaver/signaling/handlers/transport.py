@@ -31,17 +31,11 @@ from palaver.rooms.rights import NO_MEDIA, token_identity
 from palaver.rooms.room import Room
 from palaver.rooms.tracks import MAX_EARLY_CANDIDATES, PACKET_CHANNELS, WebRtcTransport
 from palaver.settings import LiveSettings
-from palaver.signaling.media import (
-    MediaNegotiator,
-    ProducerManager,
-    StreamRouter,
-    client_address,
-    declare_media,
-    require_media,
-    retry_at_media_nodes,
-)
+from palaver.signaling.media_negotiator import MediaNegotiator, require_media, retry_at_media_nodes
 from palaver.signaling.message import HandlerMethod, Message
 from palaver.signaling.ports import Direction, MediaNode, SdpWithConsumerMids, SfuTransportId
+from palaver.signaling.producer_manager import ProducerManager
+from palaver.signaling.stream_router import StreamRouter, client_address, declare_media
 
 OFFERS_IN_FLIGHT: Final = 4
 """Maximum number of concurrent offers for one transport."""

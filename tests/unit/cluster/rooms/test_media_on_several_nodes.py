@@ -20,7 +20,7 @@ from palaver.cluster.rooms.replica.continuation import merge_copy
 from palaver.cluster.rooms.replica.snapshot import Snapshot, take_snapshot
 from palaver.rooms.room import Room
 from palaver.rooms.tracks import BACKUP_SUFFIX, SfuTransportId
-from palaver.signaling.media import UNREACHABLE_SECONDS
+from palaver.signaling.stream_router import UNREACHABLE_SECONDS
 
 LOCATIONS = {"eu": ("eu", ""), "us": ("us", ""), "asia": ("asia", ""), "owner": ("hub", "1"), "successor": ("hub", "2")}
 

@@ -5,7 +5,7 @@ import pytest
 from harness.simulation.nodes import MediaCluster
 from palaver.protocol.errors import ProtocolError
 from palaver.rooms.rule_values import PreparedRoomSettings
-from palaver.signaling.media import MEDIA_RESTART_SECONDS
+from palaver.signaling.stream_router import MEDIA_RESTART_SECONDS
 
 
 class DedicatedMediaCluster(MediaCluster):

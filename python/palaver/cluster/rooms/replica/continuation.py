@@ -12,8 +12,8 @@ from palaver.rooms.participant import Participant
 from palaver.rooms.room import Room
 from palaver.rooms.session import SignalingSession
 from palaver.rooms.turns import Steps, in_steps
-from palaver.signaling.media import mark_transports_failed
 from palaver.signaling.plane import SignalingPlane
+from palaver.signaling.stream_router import mark_transports_failed
 
 
 def continue_room(
