@@ -7,7 +7,7 @@ from typing import Annotated, Any, Literal, NamedTuple
 import typer
 
 from palaver.base.text.printable import printable
-from palaver.cli.options import Json, StateDir, Verbose, option_seconds, protocol_name, strip_option
+from palaver.cli.options import Json, StateDir, Verbose, option_seconds, path_parser, protocol_name, strip_option
 from palaver.cli.output import print_json, print_text
 from palaver.cli.participant import (
     Addresses,
@@ -35,12 +35,18 @@ def bot(
     identity: Annotated[str, typer.Option(help="Identity of the bot, if no token is given.")] = "bot",
     file: Annotated[
         Path | None,
-        typer.Option(help="Media file to send once, instead of the test pattern.", dir_okay=False, exists=True),
+        typer.Option(
+            help="Media file to send once, instead of the test pattern.",
+            metavar="<file>",
+            parser=path_parser("file", exists=True),
+        ),
     ] = None,
     record: Annotated[
         Path | None,
         typer.Option(
-            metavar="FILE", help="Record the received media to a file: .mp4, .mkv, .webm or .wav.", dir_okay=False
+            metavar="FILE",
+            help="Record the received media to a file: .mp4, .mkv, .webm or .wav.",
+            parser=path_parser("file"),
         ),
     ] = None,
     mode: Annotated[

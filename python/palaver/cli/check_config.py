@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from palaver.cli.local_node import find_base_settings
-from palaver.cli.options import Json, StateDir
+from palaver.cli.options import Json, StateDir, path_parser
 from palaver.cli.output import EXIT_USAGE, print_error, print_json, print_text
 from palaver.errors import SettingsError
 
@@ -19,7 +19,9 @@ if TYPE_CHECKING:
 
 
 def check_config(
-    file: Annotated[Path, typer.Argument(help="TOML file with the settings.", readable=False)],
+    file: Annotated[
+        Path, typer.Argument(help="TOML file with the settings.", parser=path_parser("path", readable=False))
+    ],
     environment: Annotated[
         bool,
         typer.Option(

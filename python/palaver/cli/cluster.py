@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from palaver.cli.local_node import AdminToken, LocalNodeClient, NodeError, Url, find_node
-from palaver.cli.options import Json, StateDir, Verbose, find_state_dir, option_seconds
+from palaver.cli.options import Json, StateDir, Verbose, find_state_dir, option_seconds, path_parser
 from palaver.cli.output import EXIT_FAILED, print_error, print_json, print_result, print_text
 
 if TYPE_CHECKING:
@@ -28,7 +28,10 @@ cluster.add_typer(keys)
 AuthorityDir = Annotated[
     Path | None,
     typer.Option(
-        "--authority", help="Directory of the authority. Default: authority/ in the state directory.", file_okay=False
+        "--authority",
+        help="Directory of the authority. Default: authority/ in the state directory.",
+        metavar="<dir>",
+        parser=path_parser("dir"),
     ),
 ]
 

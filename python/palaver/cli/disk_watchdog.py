@@ -4,9 +4,7 @@ import logging
 import os
 import threading
 import time
-from typing import Any, Final
-
-from typer import _adapters
+from typing import Final
 
 from palaver.base.storage.disk_access import (
     GIVE_UP_SECONDS,
@@ -24,14 +22,6 @@ CHECK_SECONDS: Final = HANG_SECONDS / 8
 
 def start_disk_watchdog() -> None:
     """Watch the disks until the process ends. Only for a process that runs nothing but a command."""
-    convert = _adapters.coerce_cli_path  # type: ignore[attr-defined]
-
-    def convert_watched(value: Any, *arguments: Any, **keywords: Any) -> Any:
-        with DiskAccess(value):
-            return convert(value, *arguments, **keywords)
-
-    # Typer looks at each path, and has no hook for this.
-    _adapters.coerce_cli_path = convert_watched  # type: ignore[attr-defined]
     threading.Thread(target=_watch, name="disk watchdog", daemon=True).start()
 
 

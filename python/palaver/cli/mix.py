@@ -6,7 +6,7 @@ from typing import Annotated, Literal
 import typer
 
 from palaver.base.text.printable import printable
-from palaver.cli.options import Json, Verbose
+from palaver.cli.options import Json, Verbose, path_parser
 from palaver.cli.output import is_drawable, print_json
 
 Layout = Literal["grid", "speaker", "audio"]
@@ -14,7 +14,7 @@ Layout = Literal["grid", "speaker", "audio"]
 
 
 def mix(
-    folder: Annotated[Path, typer.Argument(help="Directory of the recording.", exists=True, file_okay=False)],
+    folder: Annotated[Path, typer.Argument(help="Directory of the recording.", parser=path_parser("dir", exists=True))],
     layout: Annotated[
         Layout | None,
         typer.Option(
@@ -27,7 +27,7 @@ def mix(
             metavar="FILE",
             help="File to write: .mp4, .ogg or .mp3. If it exists, the new one gets a number. "
             "Default: room.mp4 in the directory.",
-            dir_okay=False,
+            parser=path_parser("file"),
         ),
     ] = None,
     mp4: Annotated[

@@ -2,12 +2,15 @@
 
 import os
 import re
-from collections.abc import Iterable
+import stat
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Literal
 
 import typer
+
+from palaver.base.storage.disk_access import DiskAccess
 
 if TYPE_CHECKING:
     from palaver.settings import Override, Settings
@@ -31,6 +34,31 @@ def strip_option(value: str | None) -> str | None:
     return value and normalize_secret(value)
 
 
+def path_parser(
+    kind: Literal["file", "dir", "path"], *, exists: bool = False, readable: bool = True
+) -> Callable[[str], Path]:
+    """Return the `parser` that every option and argument with a path needs. Typer's own checks are no DiskAccess."""
+
+    def parse(text: str) -> Path:
+        path, name = Path(text), f"{kind} {typer.format_filename(text)!r}"
+        with DiskAccess(text):
+            try:
+                mode = path.stat().st_mode
+            except OSError:
+                if exists:
+                    raise typer.BadParameter(f"{name} does not exist.") from None
+                return path
+            if kind == "dir" and stat.S_ISREG(mode):
+                raise typer.BadParameter(f"{name} is a file.")
+            if kind == "file" and stat.S_ISDIR(mode):
+                raise typer.BadParameter(f"{name} is a directory.")
+            if readable and not os.access(path, os.R_OK):
+                raise typer.BadParameter(f"{name} is not readable.")
+        return path
+
+    return parse
+
+
 Verbose = Annotated[
     bool,
     typer.Option("--verbose", "-v", help="Show tracebacks; for a node, log at debug level.", callback=_set_verbose),
@@ -42,11 +70,20 @@ StateDir = Annotated[
     Path | None,
     typer.Option(
         help="Directory for keys and durable state. Overrides $PALAVER_STATE_DIR and node.state_dir.",
-        file_okay=False,
-        readable=False,  # a later error message explains more about missing permissions
+        metavar="<dir>",
+        parser=path_parser("dir", readable=False),  # a later error message explains more about missing permissions
     ),
 ]
-Config = Annotated[Path | None, typer.Option("--config", "-c", help="TOML file with the settings.", readable=False)]
+Config = Annotated[
+    Path | None,
+    typer.Option(
+        "--config",
+        "-c",
+        help="TOML file with the settings.",
+        metavar="<path>",
+        parser=path_parser("path", readable=False),
+    ),
+]
 Assignments = Annotated[
     list[str] | None,
     typer.Option("--set", metavar="GROUP.NAME=VALUE", help="Set any setting from `config-doc`. Repeatable."),

@@ -15,7 +15,7 @@ import typer
 from palaver.base.text.printable import printable
 from palaver.cli.local_node import pinned_tls_context
 from palaver.cli.mix import Layout, mix
-from palaver.cli.options import Json, StateDir, Verbose, protocol_name, strip_option
+from palaver.cli.options import Json, StateDir, Verbose, path_parser, protocol_name, strip_option
 from palaver.cli.output import is_drawable, print_json
 from palaver.cli.participant import (
     Addresses,
@@ -42,7 +42,7 @@ def record(
             metavar="FOLDER",
             help="Directory for the files. A recording already in the directory is continued. Default: a new directory "
             "named after room and time.",
-            file_okay=False,
+            parser=path_parser("dir"),
         ),
     ] = None,
     seconds: Annotated[
@@ -66,7 +66,9 @@ def record(
     certificate: Annotated[
         Path | None,
         typer.Option(
-            help="Certificate (PEM) of the gateway, if no trusted authority has signed it.", dir_okay=False, exists=True
+            help="Certificate (PEM) of the gateway, if no trusted authority has signed it.",
+            metavar="<file>",
+            parser=path_parser("file", exists=True),
         ),
     ] = None,
     for_node: Annotated[

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, Literal
 import typer
 
 from palaver.cli.native_build import ensure_complete_core
-from palaver.cli.options import Json
+from palaver.cli.options import Json, path_parser
 from palaver.cli.output import EXIT_FAILED, print_json
 
 if TYPE_CHECKING:
@@ -54,7 +54,11 @@ def simulate(  # noqa: PLR0912
     ] = "palaver",
     plot: Annotated[
         Path | None,
-        typer.Option(metavar="FILE", help="Write a plot of propagation and view sizes to an SVG file.", dir_okay=False),
+        typer.Option(
+            metavar="FILE",
+            help="Write a plot of propagation and view sizes to an SVG file.",
+            parser=path_parser("file"),
+        ),
     ] = None,
     json: Json = False,
 ) -> None:

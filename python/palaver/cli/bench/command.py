@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Annotated, Final, cast
 import typer
 
 from palaver.cli.native_build import ensure_complete_core
-from palaver.cli.options import Config, Json, StateDir, Verbose, option_seconds
+from palaver.cli.options import Config, Json, StateDir, Verbose, option_seconds, path_parser
 from palaver.cli.output import EXIT_FAILED, print_error, print_json, print_text
 from palaver.cli.token import signing_settings
 
@@ -102,7 +102,12 @@ def bench(
         str | None, typer.Option(metavar="ID", help="Id of the signing key in auth.keys. Requires --config.")
     ] = None,
     ca: Annotated[
-        Path | None, typer.Option(metavar="FILE", help="CA certificates (PEM) to trust for a wss:// URL.", exists=True)
+        Path | None,
+        typer.Option(
+            metavar="FILE",
+            help="CA certificates (PEM) to trust for a wss:// URL.",
+            parser=path_parser("path", exists=True),
+        ),
     ] = None,
     pid: Annotated[
         list[int] | None,
@@ -112,7 +117,8 @@ def bench(
         ),
     ] = None,
     plot: Annotated[
-        Path | None, typer.Option(metavar="FILE", help="Write a latency plot to an SVG file.", dir_okay=False)
+        Path | None,
+        typer.Option(metavar="FILE", help="Write a latency plot to an SVG file.", parser=path_parser("file")),
     ] = None,
     state_dir: StateDir = None,
     json: Json = False,
