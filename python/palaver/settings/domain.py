@@ -12,7 +12,7 @@ from typing import Final
 from palaver.errors import SettingsError
 from palaver.settings.addresses import ANY_ADDRESS, InvalidSetting
 from palaver.settings.groups import AcmeSettings, Settings
-from palaver.settings.keys import MIN_SECRET_BYTES, decode
+from palaver.settings.keys import MIN_SECRET_BYTES, TextFileError, decode
 from palaver.settings.rules import domain_problem
 
 HTTPS_PORT: Final = 443
@@ -116,8 +116,8 @@ def _read_stored(file: Path) -> str | None:
         return None
     try:
         secret = decode(content).strip()
-    except UnicodeDecodeError:
-        secret = ""
+    except TextFileError as error:
+        raise SettingsError(f"{file}: the file {error}, restore it, or delete it to get a new secret") from None
     if len(secret) < MIN_SECRET_BYTES:
         raise SettingsError(
             f"{file}: the file has no secret of at least {MIN_SECRET_BYTES} bytes: restore it, or delete it to get a new secret"

@@ -8,6 +8,7 @@ from urllib.parse import unquote, urlsplit
 
 from msgspec import Struct
 
+from palaver.base.text.text_files import TextFileError, decode
 from palaver.settings.addresses import InvalidSetting, invalid_value, url_host
 from palaver.settings.cluster_rules import ADMISSION_ADVICE
 from palaver.settings.groups import ClusterSettings, Settings
@@ -121,7 +122,9 @@ _FILE_RULES: Final[dict[str, tuple[Callable[[str], bool], str]]] = {
 
 def _broken_file_rule(path: str, file: str, is_valid: Callable[[str], bool], rule: str) -> Iterator[InvalidSetting]:
     try:
-        text = read_pem(file).decode(errors="replace")
+        text = decode(read_pem(file))
+    except TextFileError as error:
+        yield InvalidSetting((path,), f"{path} ({file!r}) {error}")
     except (OSError, ValueError) as error:  # ValueError: a null character in the name
         reason = getattr(error, "strerror", None) or error
         yield InvalidSetting((path,), f"{path} ({file!r}) cannot be read: {reason}")

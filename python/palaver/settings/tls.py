@@ -1,16 +1,12 @@
 """Certificates of a node: PEM files, their checks, and the self-signed certificate of a development node."""
 
-import json
-import os
 import re
-import tempfile
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta
 from functools import lru_cache
 from ipaddress import ip_address
 from pathlib import Path
-from typing import TYPE_CHECKING, BinaryIO, Final
+from typing import TYPE_CHECKING, Final
 
 from palaver.base.storage.disk_access import DiskAccess, accesses_disk
 from palaver.base.storage.private_file import write_private
@@ -25,10 +21,8 @@ if TYPE_CHECKING:
 
 @accesses_disk
 def read_pem(file: str) -> bytes:
-    """Return the content of a file, converted to ASCII if it is PEM. Raises OSError, and ValueError for an invalid file name."""
-    raw = Path(file).read_bytes()
-    encoding = json.detect_encoding(raw)
-    return raw if encoding == "utf-8" else raw.decode(encoding, "replace").encode()
+    """Return the content of a file. Raises OSError, and ValueError for an invalid file name."""
+    return Path(file).read_bytes()
 
 
 def load_chain(context: ssl.SSLContext, certificate: str, key: str = "") -> None:
@@ -36,28 +30,9 @@ def load_chain(context: ssl.SSLContext, certificate: str, key: str = "") -> None
 
     The empty password prevents OpenSSL from asking for one on the terminal.
     """
-    with readable_pem(certificate) as chain, readable_pem(key or certificate) as private:
-        context.load_cert_chain(chain, private, password="")
-
-
-@contextmanager
-def readable_pem(file: str) -> Iterator[str]:
-    """Yield a path from which OpenSSL can read a PEM file: the file itself, or a copy in memory if it is UTF-16 or UTF-32."""
-    with DiskAccess(file), open(file, "rb") as opened:
-        is_plain = json.detect_encoding(opened.read(4)) == "utf-8"
-    if is_plain:
-        yield file
-        return
-    with _memory_file() as copy:
-        copy.write(read_pem(file))
-        copy.seek(0)
-        yield f"/dev/fd/{copy.fileno()}"
-
-
-def _memory_file() -> BinaryIO:
-    if hasattr(os, "memfd_create"):
-        return open(os.memfd_create("palaver"), "wb+", buffering=0)
-    return tempfile.TemporaryFile(buffering=0)
+    read_pem(key or certificate)  # names the key's disk if that one hangs
+    with DiskAccess(certificate):
+        context.load_cert_chain(certificate, key or None, password="")
 
 
 _CERTIFICATE: Final = re.compile(rb"-----BEGIN ([A-Z0-9 ]*CERTIFICATE)-----.+?-----END \1-----", re.DOTALL)

@@ -61,6 +61,7 @@ JOINED: Final = Content(
 )
 BASE64: Final = Content("PEM that is encoded in base64 once more", _BOTH, "(umask 077; base64 -d < {file} > {result})")
 CR_LINE_ENDS: Final = Content("PEM with CR as line ends", _BOTH, r"(umask 077; tr '\r' '\n' < {file} > {result})")
+WIDE_CHARACTERS: Final = Content("PEM in UTF-16 or UTF-32", _BOTH, advice="save the file as UTF-8")
 BROKEN_LINES: Final = Content(
     "PEM with damaged lines",
     _BOTH,
@@ -150,6 +151,8 @@ def identify_contents(data: bytes) -> list[Content]:
     if not data.removeprefix(b"\xef\xbb\xbf").strip():
         return [EMPTY]
     markers, blocks = _MARKER.findall(data), _BLOCK.findall(data)
+    if not markers and _MARKER.search(data.replace(b"\0", b"")):
+        return [WIDE_CHARACTERS]
     if not markers:
         return [BASE64 if data.startswith(b"LS0tLS1CRUdJTi") else _identify_der(data)]  # "-----BEGIN" in base64
     if b"----------BEGIN" in data:

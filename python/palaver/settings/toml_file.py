@@ -33,7 +33,7 @@ class TomlFile(NamedTuple):
 
 def read_toml(path: Path) -> TomlFile:
     """Read and parse a TOML file. Raises TextFileError."""
-    text = re.sub(r"\r(?!\n)", "\n", read_text(path))  # TOML itself only allows LF and CRLF as line ends
+    text = read_text(path)
     return TomlFile(text, parse_toml(text))
 
 
@@ -51,6 +51,8 @@ def parse_toml(text: str) -> dict[str, Any]:
 
 
 def _hint(message: str, text: str, line: int) -> str:
+    if re.search(r"\r(?!\n)", text):
+        return "; the file has CR as a line end: save it as UTF-8 with LF or CRLF"
     invisible = _INVISIBLE.search(text.split("\n")[line - 1])
     if invisible is not None:
         return f"; the line contains the invisible character U+{ord(invisible[0]):04X}: type the line again"

@@ -129,7 +129,6 @@ LAYOUTS: dict[str, tuple[Callable[[bytes, bytes], tuple[bytes, ...]], str]] = {
         "rustls",
     ),
     "byte order marks": (lambda chain, key: (codecs.BOM_UTF8 + chain, codecs.BOM_UTF8 + key), "rustls"),
-    "UTF-16": (lambda chain, key: (chain.decode().encode("utf-16"), key.decode().encode("utf-16")), "rustls"),
     "EC parameters": (lambda chain, key: (chain, EC_PARAMETERS + key), "rustls"),
     "old label": (lambda chain, key: (with_old_label(chain), key), "ssl"),
 }

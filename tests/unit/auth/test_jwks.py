@@ -165,7 +165,7 @@ def test_unusable_jwks_key_is_skipped_with_a_reason(key: Any, why: str) -> None:
     assert passed_over[0].startswith(why)
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 def test_jwks_document_is_read_in_common_text_encodings(encoding: str) -> None:
     text = document(jwk(ED, OKPAlgorithm)).decode()
     assert set(published_keys(text.encode(encoding))) == {"k1"}

@@ -130,9 +130,12 @@ def test_check_before_the_first_start_accepts_the_generated_key_and_writes_nothi
 def test_edited_secret_is_read_like_any_text_file_and_refused_with_a_name_or_a_comment(serve, tmp_path):
     serve()
     file, secret = tmp_path / "state/secrets/auth.keys.main", "ein Schlüssel mit mehr als 32 Bytes"
-    for encoding in ("utf-8", "utf-8-sig", "utf-16"):
+    for encoding in ("utf-8", "utf-8-sig"):
         file.write_text(f"{secret}\r\n", encoding)
         assert serve().auth.keys == {"main": secret}
+    file.write_text(secret, "utf-16")
+    with pytest.raises(SettingsError, match=r"secrets/auth\.keys\.main: the file is not UTF-8: save it"):
+        serve()
     for text in (f"# since May\n{secret}", f"API_SECRET={secret}"):
         file.write_text(text)
         with pytest.raises(SettingsError, match=r"secrets/auth\.keys\.main: .* must be only the secret"):

@@ -152,16 +152,21 @@ def test_missing_or_unreadable_settings_file_is_refused(tmp_path: Path) -> None:
     assert problems(tmp_path)[0].endswith("cannot be read: Is a directory")
 
 
-def test_settings_file_may_end_lines_with_a_bare_carriage_return(tmp_path: Path) -> None:
-    path = tmp_path / "palaver.toml"
-    path.write_bytes(b"# comment\r[gateway]\rport = 443\r")
-    assert load(path).gateway.port == 443
-    path.write_bytes(b"[gateway]\rport = 443\r\nprot = 1\r")
-    with pytest.raises(SettingsError, match=r"palaver\.toml:3: unknown key"):
+@pytest.mark.parametrize("text", [b"# comment\r[gateway]\rport = 443\r", b"[node]\nregion = '''a\rb'''\n"])
+def test_settings_file_with_a_lone_carriage_return_is_refused_with_advice(tmp_path: Path, text: bytes) -> None:
+    (path := tmp_path / "palaver.toml").write_bytes(text)
+    with pytest.raises(SettingsError, match=r"palaver\.toml:\d: is not TOML: .* save it as UTF-8 with LF or CRLF"):
         load(path)
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "utf-16-le", "utf-32"])
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le", "utf-16-be", "utf-32", "utf-32-le"])
+def test_settings_file_in_another_encoding_is_refused_with_advice(tmp_path: Path, encoding: str) -> None:
+    (path := tmp_path / "palaver.toml").write_text("[gateway]\nport = 443\n", encoding)
+    with pytest.raises(SettingsError, match=r"palaver\.toml: is not UTF-8: save it in that encoding"):
+        load(path)
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 def test_settings_file_loads_with_windows_encodings_and_line_endings(tmp_path: Path, encoding: str) -> None:
     path = tmp_path / "palaver.toml"
     path.write_bytes(f"[node]\r\nregion = 'Köln'\r\n[auth.keys]\r\na = '{SECRET}'\r\n".encode(encoding))

@@ -126,7 +126,7 @@ def test_json_table_of_keys_may_mix_files_and_secrets(tmp_path: Path) -> None:
     assert load(environ={"PALAVER_AUTH__KEYS": keys}).auth.keys == {"old": SECRET[::-1], "new": SECRET}
 
 
-@pytest.mark.parametrize(("end", "encoding"), [("\n", "utf-8"), ("\r\n", "utf-8-sig"), ("\r\n", "utf-16")])
+@pytest.mark.parametrize(("end", "encoding"), [("\n", "utf-8"), ("\r\n", "utf-8-sig")])
 def test_line_end_and_byte_order_mark_are_not_part_of_the_secret(end: str, encoding: str, tmp_path: Path) -> None:
     (file := tmp_path / "secret").write_bytes((SECRET + end).encode(encoding))
     paths = ("auth.keys.prod", "http.admin_token", "media.turn_secret")
@@ -142,10 +142,12 @@ def test_line_end_and_byte_order_mark_are_not_part_of_the_secret(end: str, encod
         (lambda file: file.write_bytes(b"\xef\xbb\xbf\r\n"), "is empty"),
         (lambda file: file.write_bytes(SECRET.encode() + b"\xff"), "is not UTF-8: save it in that encoding"),
         (lambda file: file.write_text(f"[default]\n{SECRET}\n"), "has several lines, but must contain only the secret"),
+        (lambda file: file.write_text(SECRET, "utf-16"), "is not UTF-8: save it in that encoding"),
+        (lambda file: file.write_text(SECRET, "utf-16-le"), "is not UTF-8: save it in that encoding"),
         (Path.mkdir, "is not a regular file"),
         (os.mkfifo, "is not a regular file"),
     ],
-    ids=["missing", "empty", "blank", "binary", "two lines", "directory", "pipe"],
+    ids=["missing", "empty", "blank", "binary", "two lines", "UTF-16", "UTF-16 without a mark", "directory", "pipe"],
 )
 def test_unusable_file_is_reported_with_setting_path_and_cause(create, cause: str, tmp_path: Path) -> None:
     create(file := tmp_path / "secret")

@@ -86,6 +86,8 @@ UNUSABLE = {
     "web page": ("certificate", b"<html>404</html>", "data in an unknown format"),
     "truncated": ("certificate", CHAIN[:-100], "a PEM block that lacks its BEGIN or END line"),
     "lost line": ("certificate", LEAF[:93] + LEAF[158:], "a PEM block with damaged content"),
+    "UTF-16": ("key", KEY.decode().encode("utf-16"), "PEM in UTF-16 or UTF-32: save the file as UTF-8"),
+    "UTF-32": ("certificate", CHAIN.decode().encode("utf-32-be"), "PEM in UTF-16 or UTF-32: save the file as UTF-8"),
     "one line": ("key", KEY.replace(b"\n", b"\\n"), "PEM with damaged lines"),
     "indented": ("key", b"  " + KEY.replace(b"\n", b"\n  "), "PEM with damaged lines"),
 }

@@ -1,6 +1,5 @@
-"""Reading of small text files in the encodings that editors and shells write."""
+"""Reading of small text files in UTF-8."""
 
-import json
 from contextlib import nullcontext
 from pathlib import Path
 from typing import Final
@@ -9,6 +8,7 @@ from palaver.base.storage.disk_access import DiskAccess
 
 MAX_FILE_BYTES: Final = 1 << 20
 """Maximum size of a settings, secret or scenario file, in bytes. A file with all settings has 10 KiB."""
+_NOT_UTF8: Final = "is not UTF-8: save it in that encoding"
 
 
 class TextFileError(ValueError):
@@ -20,7 +20,7 @@ class TextFileError(ValueError):
 
 
 def read_text(path: Path, max_bytes: int = MAX_FILE_BYTES) -> str:
-    """Read a text file in UTF-8, UTF-16 or UTF-32. Raises TextFileError."""
+    """Read a text file in UTF-8. Raises TextFileError."""
     try:
         with DiskAccess(path):
             is_on_disk = path.is_file()  # a pipe may wait for a person
@@ -31,14 +31,13 @@ def read_text(path: Path, max_bytes: int = MAX_FILE_BYTES) -> str:
         return decode(raw)
     except OSError as error:
         raise TextFileError(f"cannot be read: {error.strerror or error}") from error
-    except UnicodeDecodeError as error:
-        line = raw.count(b"\n", 0, error.start) + 1
-        raise TextFileError("is not UTF-8: save it in that encoding", line) from None
 
 
 def decode(raw: bytes) -> str:
-    """Decode text in UTF-8, UTF-16 or UTF-32, and remove the byte-order mark.
-
-    PowerShell's `>` writes UTF-16. Raises UnicodeDecodeError.
-    """
-    return raw.decode(json.detect_encoding(raw))
+    """Decode UTF-8, and remove a byte-order mark. Raises TextFileError."""
+    if b"\0" in raw:  # UTF-16 and UTF-32 without a byte-order mark can be valid UTF-8, which would give another secret
+        raise TextFileError(_NOT_UTF8)
+    try:
+        return raw.decode("utf-8-sig")
+    except UnicodeDecodeError as error:
+        raise TextFileError(_NOT_UTF8, error.object.count(b"\n", 0, error.start) + 1) from None

@@ -28,7 +28,7 @@ from palaver.core import KeyManager, PairwiseLinks, sign_ticket
 from palaver.core.credentials import derive_authority
 from palaver.errors import SettingsError
 from palaver.settings.cluster_rules import RECORD_BYTES
-from palaver.settings.keys import decode, normalize_secret
+from palaver.settings.keys import TextFileError, decode, normalize_secret
 
 TOKEN_PREFIX: Final = "palaver-join-1."
 MAX_TOKEN_CHARACTERS: Final = 16_384
@@ -116,11 +116,13 @@ def read_invitation(text: str) -> Invitation:
         path = Path(text.removeprefix("file:"))
         try:
             with path.open("rb") as file:
-                text = decode(file.read(8 * MAX_TOKEN_CHARACTERS))  # large enough for a wrapped token in UTF-32
+                text = decode(file.read(8 * MAX_TOKEN_CHARACTERS))  # large enough for a wrapped and indented token
         except FileNotFoundError as error:
             raise MissingInvitation(f"{path}: the invitation cannot be read: {error.strerror}") from None
+        except TextFileError as error:
+            raise SettingsError(f"{path}: the invitation cannot be read: the file {error}") from None
         except (OSError, ValueError) as error:
-            reason = getattr(error, "strerror", None) or "is not text"
+            reason = getattr(error, "strerror", None) or error
             raise SettingsError(f"{path}: the invitation cannot be read: {reason}") from None
         if not text.strip():
             raise MissingInvitation(f"{path}: the invitation cannot be read: the file is empty")

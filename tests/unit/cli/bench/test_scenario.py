@@ -49,7 +49,7 @@ def test_load_test_scenario_file_that_is_not_utf8_is_refused(tmp_path: Path) -> 
         load_scenario(path)
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 def test_load_test_scenario_file_loads_in_common_editor_encodings(encoding: str, tmp_path: Path) -> None:
     text = 'about = "größer"\r\n[[stage]]\r\nkind = "relay"\r\npairs = 7\r\n'
     path = tmp_path / "mine.toml"

@@ -15,10 +15,11 @@ from typing import TYPE_CHECKING, Final
 
 from palaver.base.forks import parent_only
 from palaver.base.net.outgoing import default_trust
+from palaver.base.storage.disk_access import DiskAccess
 from palaver.base.storage.disk_threads import read_disk
 from palaver.errors import PalaverError, StartError
 from palaver.settings.nats import NatsConnectionSettings, NatsServer, is_credentials, parse_servers
-from palaver.settings.tls import read_pem, readable_pem
+from palaver.settings.tls import read_pem
 
 if TYPE_CHECKING:
     from nats.aio.client import Client
@@ -176,13 +177,13 @@ def _tls_context(authority: str) -> ssl.SSLContext:
     """Return a TLS context that trusts this authority only, or the system's authorities without a file."""
     if not authority:
         return default_trust()
-    with readable_pem(authority) as file:
-        return ssl.create_default_context(cafile=file)
+    with DiskAccess(authority):
+        return ssl.create_default_context(cafile=authority)
 
 
 def _read_credentials(file: str) -> str:
     """Return the content of a credentials file without spaces and carriage returns, which the library rejects."""
-    text = read_pem(file).decode(errors="replace")
+    text = read_pem(file).decode("utf-8-sig", "replace")
     if not is_credentials(text):
         raise NatsConnectionError(f"{file!r} is not a credentials file of NATS")
     return "\n".join(map(str.strip, text.splitlines()))
