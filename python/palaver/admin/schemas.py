@@ -27,7 +27,7 @@ from palaver.protocol.types import (
     Text,
     WideName,
 )
-from palaver.rooms.session_manager import RoomOrder
+from palaver.rooms.room_index import RoomOrder
 
 PAGE: int = 100
 """Default number of items per page."""

@@ -67,11 +67,10 @@ from palaver.recording.recorders import RecorderManager, missing_packages
 from palaver.recording.upload_scheduler import why_no_upload
 from palaver.records.ledger import MemoryBanStorage, SqliteBanStorage
 from palaver.records.ledger.writer import LedgerWriter
-from palaver.rooms.session_manager import RandomBytePool
 from palaver.rooms.turns import TurnScheduler
 from palaver.settings import LiveSettings, Settings, Worker, rulings_file
 from palaver.settings.workers import machine_directory
-from palaver.signaling.plane import SignalingPlane
+from palaver.signaling.plane import RandomBytePool, SignalingPlane
 from palaver.signaling.ports import MediaEventListener, MediaNode
 from palaver.webhooks.callbacks import ApplicationCallbacks
 from palaver.webhooks.join_authorizer import JoinAuthorizer

@@ -11,6 +11,7 @@ from typing import Final, Literal, NamedTuple, Protocol
 from msgspec import Struct
 from msgspec.structs import replace
 
+from palaver.base.sorted_keys import SortedKeys
 from palaver.protocol.errors import ExceededLimit, ProtocolError
 from palaver.records.cluster_clock import MAX_CLOCK_SKEW_SECONDS, ClockStep
 from palaver.records.invitations import invitation_of
@@ -19,7 +20,6 @@ from palaver.records.record_kinds import KINDS, LIFTED_BAN_KIND
 from palaver.records.replicated_store import ReplicatedStore
 from palaver.records.write_queue import Change, Write, WriteQueue
 from palaver.rooms.rights import RANK, Claims, shared_identities, viewer_prefix
-from palaver.rooms.session_manager import SortedKeys
 from palaver.settings import LiveSettings
 
 OPERATOR_RANK: Final = max(RANK.values()) + 1

@@ -13,12 +13,12 @@ from typing import Any, Final, Protocol
 from msgspec import Struct
 from msgspec.structs import replace
 
+from palaver.base.sorted_keys import SortedKeys
 from palaver.protocol.errors import ExceededLimit, ProtocolError
 from palaver.records.cluster_clock import MAX_CLOCK_SKEW_SECONDS
 from palaver.records.record_index import EntryIndex, EntrySummary, RecordDigests, RetiredRows, digest_of
 from palaver.records.record_kinds import kind_named
 from palaver.records.write_queue import Change, Write, WriteQueue
-from palaver.rooms.session_manager import SortedKeys
 from palaver.settings import LiveSettings
 
 log = logging.getLogger(__name__)

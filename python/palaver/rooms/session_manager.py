@@ -1,12 +1,9 @@
 """Lifecycle of the sessions and rooms of a node: join, suspension, resume, and closing."""
 
 import math
-import os
 import weakref
-from bisect import bisect_left, bisect_right, insort
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Mapping
 from functools import partial
-from itertools import chain, islice, takewhile
 from typing import Any, Final, Literal, Protocol, overload
 from zlib import crc32
 
@@ -27,13 +24,14 @@ from palaver.rooms.observer import LeaveReason, Observer, RemovalCause, RoomChan
 from palaver.rooms.participant import Participant
 from palaver.rooms.parts import Features, RoomPart
 from palaver.rooms.reserved import REGISTRY
-from palaver.rooms.rights import GUEST_PREFIX, ClaimOverrides, Claims, RoomConfigClaim, is_anonymous, is_moderator
+from palaver.rooms.rights import ClaimOverrides, Claims, RoomConfigClaim, is_anonymous, is_moderator
 from palaver.rooms.room import Room
+from palaver.rooms.room_index import RoomIndex
 from palaver.rooms.room_timers import ParticipantUpdateThrottle, RoomTimers
 from palaver.rooms.rule_effects import RuleEnforcer
 from palaver.rooms.rule_values import PLAN, PreparedRoomSettings
 from palaver.rooms.rules.room_rules import NO_RULES, RuleChanges, RuleViews
-from palaver.rooms.session import REJOINED, IdentityIndex, MessageSink, RoomLog, SignalingSession
+from palaver.rooms.session import REJOINED, MessageSink, RoomLog, SignalingSession
 from palaver.rooms.speakers import HOLD_SECONDS
 from palaver.rooms.term_history import is_unreplicated
 from palaver.rooms.timers import Timer, TimerQueue
@@ -41,233 +39,9 @@ from palaver.rooms.turns import Steps, TurnScheduler, in_steps
 from palaver.settings import LiveSettings
 
 JOINED_AGAIN: Final = "the same identity joined again"
-RANDOM_BLOCK_BYTES: Final = 4096
 MAX_GRACE_EXTENSION_SECONDS: Final = 60.0
 """Maximum time by which overload prolongs a grace period, in seconds, so that a lasting overload does not keep the seats of
 everybody who has gone."""
-
-
-class RandomBytePool:
-    """Buffered source of random bytes, which saves a system call per id. Must not be shared by two processes after a fork."""
-
-    def __init__(self, source: Callable[[int], bytes] = os.urandom) -> None:
-        self._source = source
-        self._block = b""
-        self._used = 0
-
-    def __call__(self, count: int) -> bytes:
-        start, end = self._used, self._used + count
-        if end > len(self._block):
-            self._block = self._source(max(count, RANDOM_BLOCK_BYTES))
-            start, end = 0, count
-        self._used = end
-        return self._block[start:end]
-
-
-MAX_RUN_KEYS: Final = 1000
-"""Maximum length of one sublist of SortedKeys. Longer ones slow down insertion, shorter ones the search for the sublist."""
-KEYS_PER_RUN_FOR_REBUILD: Final = 50
-"""Number of new keys per sublist from which SortedKeys sorts all keys again, which is then faster than inserting each one."""
-
-
-class SortedKeys[K: Any]:
-    """Sorted set of unique comparable keys. New keys are sorted only when the set is read, which may never happen.
-
-    Removing and finding the next key take a few microseconds. The set must not change during iteration.
-    """
-
-    def __init__(self) -> None:
-        self._unsorted: dict[K, None] = {}
-        """Keys that were added since the last read."""
-        self._runs: list[list[K]] = []
-        """All other keys in ascending order, split into non-empty sublists."""
-        self._last_keys: list[K] = []
-        """Greatest key of each sublist, for the binary search."""
-
-    def __iter__(self) -> Iterator[K]:
-        self._sort()
-        return chain.from_iterable(self._runs)
-
-    def __reversed__(self) -> Iterator[K]:
-        self._sort()
-        return chain.from_iterable(map(reversed, reversed(self._runs)))
-
-    def __bool__(self) -> bool:
-        return bool(self._runs or self._unsorted)
-
-    def add(self, key: K) -> None:
-        self._unsorted[key] = None
-
-    def remove(self, key: K) -> None:
-        """Remove a key. The key must exist: otherwise another key may be removed, or IndexError is raised."""
-        if key in self._unsorted:
-            del self._unsorted[key]
-            return
-        index = bisect_left(self._last_keys, key)
-        run = self._runs[index]
-        del run[bisect_left(run, key)]
-        if run:
-            self._last_keys[index] = run[-1]
-        else:
-            del self._runs[index], self._last_keys[index]
-
-    def after(self, key: K) -> Iterator[K]:
-        """Return the keys greater than `key`, which need not exist."""
-        self._sort()
-        index = bisect_right(self._last_keys, key)
-        if index == len(self._runs):
-            return iter(())
-        first = self._runs[index]
-        rest = chain.from_iterable(islice(self._runs, index + 1, None))
-        return chain(islice(first, bisect_right(first, key), None), rest)
-
-    def _sort(self) -> None:
-        if not self._unsorted:
-            return
-        added, self._unsorted = self._unsorted, {}
-        if len(added) < len(self._runs) * KEYS_PER_RUN_FOR_REBUILD:
-            for key in added:
-                self._insert(key)
-            return
-        keys, length = sorted(chain(*self._runs, added)), MAX_RUN_KEYS // 2
-        self._runs = [keys[start : start + length] for start in range(0, len(keys), length)]
-        self._last_keys = [run[-1] for run in self._runs]
-
-    def _insert(self, key: K) -> None:
-        index = min(bisect_left(self._last_keys, key), len(self._runs) - 1)
-        run = self._runs[index]
-        insort(run, key)
-        if len(run) > MAX_RUN_KEYS:
-            self._runs[index : index + 1] = run[: MAX_RUN_KEYS // 2], run[MAX_RUN_KEYS // 2 :]
-            self._last_keys.insert(index, run[MAX_RUN_KEYS // 2 - 1])
-            index += 1
-        self._last_keys[index] = self._runs[index][-1]
-
-
-def _preset_of(config: RoomConfigClaim | None) -> PreparedRoomSettings | None:
-    if config is None:
-        return None
-    attributes = {LIVEKIT_METADATA: config.metadata} if config.metadata else {}
-    return PreparedRoomSettings(
-        attributes, max_peers=config.max_participants or None, empty_seconds=config.departure_timeout or None
-    )
-
-
-RoomOrder = Literal["name", "people", "newest", "oldest"]
-
-
-class RoomIndex:
-    """Sorted indexes of a node's rooms and sessions, for paginated listings and lookups by identity."""
-
-    def __init__(self, with_part: dict[type[RoomPart], dict[str, Room]]) -> None:
-        self._with_part = with_part
-        self._names: SortedKeys[str] = SortedKeys()
-        self._by_age: SortedKeys[tuple[int, str]] = SortedKeys()
-        """Epoch and name of each room, oldest first."""
-        self._sizes: dict[str, int] = {}
-        """Number of participants by room name."""
-        self._by_size: SortedKeys[tuple[int, str]] = SortedKeys()
-        """Rooms as (negated number of participants, name), so that the largest room comes first."""
-        self.sessions: dict[str, SignalingSession] = {}
-        """Joined and suspended sessions by id."""
-        self.session_ids: SortedKeys[str] = SortedKeys()
-        self.with_standings: dict[str, Room] = {}
-        """Rooms that may remember promotions or admissions of absent identities, by name."""
-        self.anonymous: set[str] = set()
-        """Ids of the `sessions` of anonymous participants."""
-        self.with_guests: dict[str, None] = {}
-        """Names of the rooms that may have guests of invitations."""
-        self._joined = IdentityIndex()
-        self._unjoined = IdentityIndex()
-        """Sessions that have authenticated and are in no room."""
-
-    # --- rooms ---
-
-    def open(self, room: Room) -> None:
-        self._names.add(room.id)
-        self._by_age.add((room.log.epoch, room.id))
-        size = self._sizes[room.id] = len(room.participants)  # a restored room has some
-        self._by_size.add((-size, room.id))
-        self.note_standings(room)
-        for part in room.parts:
-            self._with_part[type(part)][room.id] = room
-
-    def note_standings(self, room: Room) -> None:
-        if room.standings.by_identity or room.lock is not None:
-            self.with_standings[room.id] = room
-
-    def close(self, room: Room) -> None:
-        self._names.remove(room.id)
-        self._by_age.remove((room.log.epoch, room.id))
-        self._by_size.remove((-self._sizes.pop(room.id), room.id))
-        for part in room.parts:
-            del self._with_part[type(part)][room.id]
-        self.with_standings.pop(room.id, None)
-        self.with_guests.pop(room.id, None)
-
-    def _resize(self, room: Room) -> None:
-        size = len(room.participants)
-        if self._sizes.get(room.id, size) != size:
-            self._by_size.remove((-self._sizes[room.id], room.id))
-            self._by_size.add((-size, room.id))
-            self._sizes[room.id] = size
-
-    def in_order(self, order: RoomOrder, after: str = "") -> Iterator[str]:
-        """Return the room names in this order. `after` skips all names up to this one; it applies to the order "name" only."""
-        match order:
-            case "name":
-                return self._names.after(after)
-            case "people":
-                return (name for _, name in self._by_size)
-            case "newest":
-                return (name for _, name in reversed(self._by_age))
-            case "oldest":
-                return (name for _, name in self._by_age)
-
-    def with_several_people(self) -> list[str]:
-        """Return the names of the rooms that have at least two participants."""
-        return [name for _, name in takewhile((-1, "").__gt__, self._by_size)]
-
-    # --- sessions ---
-
-    def add_unjoined(self, session: SignalingSession) -> None:
-        """Add a session that has just authenticated. The session removes itself at its next transition."""
-        assert session.claims is not None, "the session has authenticated"
-        self._unjoined.add(session.claims.identity, session)
-        session.unindex = partial(self._unjoined.remove, session.claims.identity, session)
-
-    def list_authenticated(self) -> list[SignalingSession]:
-        return [*self.sessions.values(), *self._unjoined]
-
-    def add_session(self, session: SignalingSession) -> None:
-        """Add a session that has joined a room, or replace the session with the same id."""
-        room, participant = session.room, session.participant
-        assert room is not None and participant is not None, "the session has joined a room"
-        if session.session_id not in self.sessions:
-            self.session_ids.add(session.session_id)
-        self.sessions[session.session_id] = session
-        self._joined.add(participant.identity, session)
-        if participant.identity.startswith(GUEST_PREFIX):
-            self.with_guests[room.id] = None
-        elif is_anonymous(participant.identity):
-            self.anonymous.add(session.session_id)
-        self._resize(room)
-
-    def remove_session(self, session: SignalingSession) -> None:
-        """Remove a session that has just left its room but still refers to it."""
-        id, room, participant = session.session_id, session.room, session.participant
-        assert room is not None and participant is not None, "the session had joined a room"
-        self._resize(room)
-        self._joined.remove(participant.identity, session)
-        if self.sessions.get(id) is not session:  # the client has resumed with a new session object of the same id
-            return
-        del self.sessions[id]
-        self.session_ids.remove(id)
-        self.anonymous.discard(id)
-
-    def sessions_covered_by(self, identity: str) -> list[SignalingSession]:
-        """Return all authenticated sessions of an identity and of the viewers who share its tokens, in a room or not."""
-        return self._joined.find(identity) + self._unjoined.find(identity)
 
 
 class JoinRequest(Struct, frozen=True):
@@ -313,6 +87,15 @@ class JoinMessage(Protocol):
 
     @property
     def method(self) -> str: ...
+
+
+def _preset_of(config: RoomConfigClaim | None) -> PreparedRoomSettings | None:
+    if config is None:
+        return None
+    attributes = {LIVEKIT_METADATA: config.metadata} if config.metadata else {}
+    return PreparedRoomSettings(
+        attributes, max_peers=config.max_participants or None, empty_seconds=config.departure_timeout or None
+    )
 
 
 @part_of_node("node.sessions")
@@ -473,15 +256,8 @@ class SessionManager:
     @overload
     def create_or_join(self, message: JoinMessage | Mapping[str, Any]) -> Any: ...
 
-    @overload
-    def create_or_join(self, *, request: JoinRequest) -> Participant: ...
-
     def create_or_join(
-        self,
-        message: JoinRequest | JoinMessage | Mapping[str, Any] | None = None,
-        *,
-        request: JoinRequest | None = None,
-        is_checked: bool = False,
+        self, message: JoinRequest | JoinMessage | Mapping[str, Any], *, is_checked: bool = False
     ) -> Any:
         """Add the session to a room, which is created if necessary.
 
@@ -489,13 +265,12 @@ class SessionManager:
         `is_checked` means that the request has just passed `check_join`.
 
         A JoinMessage or a dict first passes admission and the checks of its token, and the result is that of
-        `SignalingMessageHandler.handle_join`. `request` is the keyword of earlier releases.
+        `SignalingMessageHandler.handle_join`.
         """
-        if isinstance(message, JoinRequest):
-            request = message
-        elif request is None:
+        if not isinstance(message, JoinRequest):
             assert self.handle_join is not None, "only a message handler makes messages"
             return self.handle_join(message)
+        request = message
         if not is_checked:
             self.check_join(request)
         session, claims = request.session, request.claims

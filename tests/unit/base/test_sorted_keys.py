@@ -5,7 +5,7 @@ from bisect import bisect_right, insort
 
 import pytest
 
-from palaver.rooms.session_manager import MAX_RUN_KEYS, SortedKeys
+from palaver.base.sorted_keys import MAX_RUN_KEYS, SortedKeys
 
 
 @pytest.mark.parametrize("most", [3, MAX_RUN_KEYS - 1, 2 * MAX_RUN_KEYS])
