@@ -5,7 +5,6 @@ A page shows a file of examples/ between the lines `<!-- examples/folder/name.py
 
 import re
 import sys
-import textwrap
 from collections.abc import Callable, Iterable
 from functools import partial
 from os.path import relpath
@@ -17,8 +16,6 @@ import diagrams
 import headlines
 import server_code
 
-from palaver import core, native
-from palaver.core import aliases
 from palaver.protocol.schema import tables
 from palaver.settings.describe import config_doc
 from palaver.settings.live import RELOADABLE
@@ -38,11 +35,6 @@ LANGUAGES: Final = {".py": "python", ".js": "js", ".mjs": "js", ".cjs": "javascr
 
 CLIENT_SDKS: Final = ("livekit-client", "livekit")
 """Packages of npm and PyPI that run the scenarios of FEATURES."""
-
-MESSAGE_PATH: Final = {*native.__all__, *aliases.__all__, "FrameError", "MessageSizeError", "MediaKind"} & {
-    *core.__all__
-}
-"""Names that `palaver.core` exports only because earlier releases did. They are not part of the gossip core."""
 
 
 def live_settings() -> str:
@@ -66,8 +58,7 @@ def packages() -> str:
     """Return a table of the public packages with their exported names."""
     lines = ["| package | names |", "|---|---|"]
     for package in sorted(PACKAGES + NODE_PACKAGES):
-        names = exported(package).keys() - (MESSAGE_PATH if package == "core" else set())
-        lines.append(f"| `palaver.{package}` | {name_list(names)} |")
+        lines.append(f"| `palaver.{package}` | {name_list(exported(package))} |")
     return "\n".join(lines)
 
 
@@ -113,7 +104,6 @@ GENERATED: Final[dict[tuple[str, str], Callable[[], str]]] = {
     ("settings.md", "live"): live_settings,
     ("settings.md", "settings"): all_settings,
     ("building-on.md", "packages"): packages,
-    ("building-on.md", "message-path"): lambda: textwrap.fill(name_list(MESSAGE_PATH), 140),
     ("guarantees.md", "failures"): failure_table.markdown,
     ("coming-from-livekit.md", "features"): livekit_features,
     **{(page, name): partial(example, page, name) for page, name in example_marks()},

@@ -28,12 +28,12 @@ from harness.releases.earlier_release import RELEASE_0_7, earlier_python, missin
 from harness.releases.wheels import CORE_PROJECT, ROOT, core_wheel, node_wheel
 from harness.suite.waiting import TIMEOUT_SECONDS, poll_until
 from palaver import core, native
-from palaver.core import _native, aliases
+from palaver.core import _native
 
 HELLO = ROOT / "examples/core/hello.py"
 USER_PROGRAMS = ROOT / "tests/harness/releases/core_user.py"
 SIMULATOR = {"simulate", "simulation_scenarios"}
-NODE_ONLY = {*native.__all__, *aliases.__all__, *SIMULATOR, "FrameError", "MediaKind", "MessageSizeError"}
+NODE_ONLY = {*native.__all__, *SIMULATOR}
 MAX_INSTALLED_BYTES = 10_000_000
 BUILD_SECONDS = 900
 TYPED_PROGRAM = """\

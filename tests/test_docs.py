@@ -256,7 +256,6 @@ def test_every_documented_test_file_exists(page: Path) -> None:
         ("settings.md", "live"),
         ("settings.md", "settings"),
         ("building-on.md", "packages"),
-        ("building-on.md", "message-path"),
         ("guarantees.md", "failures"),
         ("coming-from-livekit.md", "features"),
     ],

@@ -16,13 +16,6 @@ const PAGES = {
   demo: ["colours.css", "demo.css", "demo-lobby.css", "demo-call.css", "demo-panels.css"],
   console: ["colours.css", "console.css"],
 };
-/** Renamed modules, which nodes still serve under their former names: [current module, current export, former export]. */
-const MOVED = {
-  "palaver-asking": ["palaver-peer-requests", "PeerRequests", "Asking"],
-  "palaver-lossy": ["palaver-unreliable-channel", "UnreliableChannel", "Lossy"],
-  "palaver-opening": ["palaver-happy-eyeballs", "openFirst", "openFirst"],
-  "palaver-way-back": ["palaver-reconnector", "Reconnector", "WayBack"],
-};
 /** Modules that dist/ has only as parts of their one importer, which saves a page requests and the bytes of imports and exported names. */
 const INLINED = {
   "palaver": ["happy-eyeballs", "heartbeat", "lease-keeper", "peer-requests", "reconnector", "room", "route", "unreliable-channel"],
@@ -75,8 +68,6 @@ async function minify(folder, names, options) {
 function compileServedClient() {
   compile(...code, "--outDir", "served");
   for (const name of readdirSync("served")) if (!name.startsWith("palaver")) rmSync(`served/${name}`);
-  for (const [former, [module, name, alias]] of Object.entries(MOVED))
-    writeFileSync(`served/${former}.js`, `/** Former name of ${module}.js. */\nexport { ${name} as ${alias} } from "./${module}.js";\n`);
 }
 
 /** Add the pages to served/: one script bundle and one style bundle for each page, and each source file under its own name. */

@@ -13,6 +13,7 @@ import re
 import subprocess
 import sys
 import urllib.request
+from annotationlib import Format
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -83,8 +84,8 @@ def _described(path: str, value: Any) -> Iterator[str]:
 def _taken(value: Any) -> str:
     """The parameters, as a `def` has them; a default is shown as 0, and types are left out."""
     try:
-        signature = inspect.signature(value)
-    except TypeError, ValueError, NameError:  # no signature, or one with a type that only type checkers import
+        signature = inspect.signature(value, annotation_format=Format.STRING)  # only type checkers import some types
+    except TypeError, ValueError:
         return ""
     parameters = [
         each.replace(
@@ -281,11 +282,8 @@ def _declared(types: Path) -> Iterator[str]:
                     yield line
     declared = r"^export (?:declare )?(?:abstract )?(?:class|const|enum|function|interface|type) (\w+)(.*?)(?=^\S|\Z)"
     members = r"^    (?!private |protected )(?:(?:static|readonly|abstract|get|set) )*(\w+)[?(<:]"
-    declarations = re.findall(declared, text, re.M | re.S)
-    for name, body in declarations:
+    for name, body in re.findall(declared, text, re.M | re.S):
         yield name
-        if base := re.match(r" extends (\w+) \{\s*\}?\s*$", body):  # the former name of an interface
-            body = dict(declarations)[base[1]]
         yield from (f"{name}.{member}" for member in re.findall(members, body, re.M))
 
 

@@ -25,9 +25,6 @@ export interface AdmitResult {
   changed: boolean;
 }
 
-/** @deprecated Use `AdmitResult`. */
-export interface Admitted extends AdmitResult {}
-
 export interface AgentReportParams {
   /** Number of jobs that the worker has. */
   jobs?: number | undefined;
@@ -118,12 +115,6 @@ export interface BanView {
   reason?: string | undefined;
 }
 
-/** @deprecated Use `ProducerIdParams`. */
-export interface ById extends ProducerIdParams {}
-
-/** @deprecated Use `ConsumerIdsParams`. */
-export interface ByIds extends ConsumerIdsParams {}
-
 /** W3C RTCIceCandidateInit (webrtc-pc § 4.8.1.1) with its own field names. An empty `candidate` means end-of-candidates. */
 export interface Candidate {
   candidate: string;
@@ -151,9 +142,6 @@ export interface ChangeEncodingResult {
   version: number;
 }
 
-/** @deprecated Use `ChangeRoomSettings`. */
-export interface ChangeRoom extends ChangeRoomSettings {}
-
 /** Admin API request that changes a room. null resets a setting.
 
 The lock, call topology and times can only be changed for rooms that were configured in advance. */
@@ -177,9 +165,6 @@ export interface ChangeRoomSettings {
   emptyS?: number | null | undefined;
 }
 
-/** @deprecated Use `ChangedFlagResult`. */
-export interface Changed extends ChangedFlagResult {}
-
 export interface ChangedFlagResult {
   changed: boolean;
 }
@@ -198,9 +183,6 @@ export interface ChaosInjectResult {
   /** Milliseconds since the Unix epoch. */
   until: number;
 }
-
-/** @deprecated Use `ClaimLease`. */
-export interface Claim extends ClaimLease {}
 
 /** Request to acquire or extend a lease, a named lock that one participant of a room holds at a time. */
 export interface ClaimLease {
@@ -265,9 +247,6 @@ export interface ConsumerIdsParams {
   id?: string | null | undefined;
   ids?: string[] | null | undefined;
 }
-
-/** @deprecated Use `ConsumerBatchItem`. */
-export interface ConsumerItem extends ConsumerBatchItem {}
 
 /** Event with the simulcast layer that a subscriber now receives, or the reason why the subscriber receives none. */
 export interface ConsumerLayers {
@@ -375,9 +354,6 @@ export interface Deletion {
   until: number;
   id?: string | undefined;
 }
-
-/** @deprecated Use `RelayDeliveryResult`. */
-export interface Delivered extends RelayDeliveryResult {}
 
 export interface Disconnect {
   keep?: boolean | undefined;
@@ -526,9 +502,6 @@ export interface InvitationList {
   invitations: Invitation[];
 }
 
-/** @deprecated Use `RevokeInvitationResult`. */
-export interface InvitationRevoked extends RevokeInvitationResult {}
-
 /** Progress of a job offer that an agent worker has accepted. */
 export interface JobOfferStatus {
   job: string;
@@ -595,9 +568,6 @@ export interface Join {
   previous?: Resume | null | undefined;
 }
 
-/** @deprecated Use `JoinSdpAnswer`. */
-export interface JoinAnswer extends JoinSdpAnswer {}
-
 /** Request in which a node asks the application's server to authorize a join. */
 export interface JoinAuthorizationRequest {
   /** Id of the request, unchanged when the node retries. */
@@ -650,12 +620,6 @@ export interface JoinOffer {
   generation?: number | undefined;
   direction?: "recv" | "send" | undefined;
 }
-
-/** @deprecated Use `JoinAuthorizationRequest`. */
-export interface JoinQuestion extends JoinAuthorizationRequest {}
-
-/** @deprecated Use `JoinAuthorizationResponse`. */
-export interface JoinReply extends JoinAuthorizationResponse {}
 
 export interface JoinResult {
   session: SessionInfo;
@@ -726,9 +690,6 @@ export interface LayerIndices {
   temporal: number;
 }
 
-/** @deprecated Use `LayerIndices`. */
-export interface Layers extends LayerIndices {}
-
 /** Current holder of a lease, with the fencing token. */
 export interface Lease {
   peer: string;
@@ -755,9 +716,6 @@ export interface Leave {
   mayReturn?: boolean | undefined;
 }
 
-/** @deprecated Use `MediaTransportView`. */
-export interface LineView extends MediaTransportView {}
-
 export type ListInvitations = Record<string, never>;
 
 export interface LockRoom {
@@ -775,9 +733,6 @@ export interface LockView {
   message?: string | undefined;
   admit?: string[] | undefined;
 }
-
-/** @deprecated Use `MediaErrorReport`. */
-export interface MediaError extends MediaErrorReport {}
 
 export interface MediaErrorReport {
   where: string;
@@ -931,9 +886,6 @@ export interface MuteTarget {
   source?: "camera" | "data" | "microphone" | "screen" | "screenAudio" | null | undefined;
 }
 
-/** @deprecated Use `NetworkQualityParams`. */
-export interface NetworkQuality extends NetworkQualityParams {}
-
 export interface NetworkQualityParams {
   peer?: string | null | undefined;
   rttMs?: number | null | undefined;
@@ -968,9 +920,6 @@ export interface NotModifiedResult {
   unchanged: boolean;
 }
 
-/** @deprecated Use `JobOfferStatus`. */
-export interface OfferStatus extends JobOfferStatus {}
-
 /** The caller's own participant, in the result of a join. */
 export interface OwnPeerInfo {
   peer: string;
@@ -990,9 +939,6 @@ export interface OwnPeerInfo {
   /** Id of your last message that the room has, or empty. Only set after a resume. */
   lastMessage?: string | null | undefined;
 }
-
-/** @deprecated Use `OwnProducerInfo`. */
-export interface OwnProducer extends OwnProducerInfo {}
 
 /** Current state of one of the caller's own producers, in the result of a join. */
 export interface OwnProducerInfo {
@@ -1062,9 +1008,6 @@ export interface ParticipantView {
   /** Whether the participant has neither a token nor an invitation. */
   anonymous?: boolean | undefined;
 }
-
-/** @deprecated Use `ProducerPauseFlags`. */
-export interface PauseBits extends ProducerPauseFlags {}
 
 export interface PauseProducerResult {
   paused: ProducerPauseFlags;
@@ -1207,9 +1150,6 @@ export interface PreparedRoomView {
   /** Group that may chat. `participants`, the default, excludes observers. */
   chat?: "everybody" | "moderators" | "participants" | null | undefined;
 }
-
-/** @deprecated Use `PreparedRoomView`. */
-export interface PreparedView extends PreparedRoomView {}
 
 export interface ProducerAdded {
   id: string;
@@ -1399,9 +1339,6 @@ export interface ReplaceTrack {
   label?: string | null | undefined;
 }
 
-/** @deprecated Use `AgentReportParams`. */
-export interface ReportAgent extends AgentReportParams {}
-
 export interface ReportRecording {
   /** Reason why published media do not reach the disk. Empty: all do. */
   problem?: string | undefined;
@@ -1449,12 +1386,6 @@ export interface RevokeInvitationResult {
   /** False if the invitation was already revoked, or had no effect left. */
   changed: boolean;
 }
-
-/** @deprecated Use `CloseRoomResult`. */
-export interface RoomClosed extends CloseRoomResult {}
-
-/** @deprecated Use `RoomProperties`. */
-export interface RoomHead extends RoomProperties {}
 
 export interface RoomInfo {
   room?: string | null | undefined;
@@ -1668,9 +1599,6 @@ export interface StartRecording {
   mix?: "audio" | "grid" | "none" | "speaker" | null | undefined;
 }
 
-/** @deprecated Use `StatsParams`. */
-export interface Stats extends StatsParams {}
-
 export interface StatsParams {
   producer?: string | null | undefined;
   consumer?: string | null | undefined;
@@ -1750,9 +1678,6 @@ export interface TransportState {
   state: "closed" | "connected" | "connecting" | "failed" | "new";
 }
 
-/** @deprecated Use `NotModifiedResult`. */
-export interface Unchanged extends NotModifiedResult {}
-
 export interface UnlockRoom {
   ifVersion?: number | null | undefined;
 }
@@ -1807,9 +1732,6 @@ export interface ValidateTokenResult {
   /** For a refused `enter`: the message of that error. */
   message?: string | undefined;
 }
-
-/** @deprecated Use `RoomVersionResult`. */
-export interface VersionResult extends RoomVersionResult {}
 
 /** Participant who caused an event. For the admin API, `identity` and `sid` are both `operator`. */
 export interface WebhookActor {
@@ -1976,9 +1898,6 @@ export interface WebhookRoom {
   chat?: "everybody" | "moderators" | "participants" | undefined;
 }
 
-/** @deprecated Use `WebhookBanOrRevocation`. */
-export interface WebhookRuling extends WebhookBanOrRevocation {}
-
 /** State of the room and of the event's participant after an event. The fields are those of the admin API. */
 export interface WebhookState {
   participants?: number | undefined;
@@ -2011,12 +1930,6 @@ export interface WebhookTrack {
   backupCodec?: string | undefined;
   metadata?: string | undefined;
 }
-
-/** @deprecated Use `AgentWorkerView`. */
-export interface WorkerView extends AgentWorkerView {}
-
-/** @deprecated Use `OwnPeerInfo`. */
-export interface You extends OwnPeerInfo {}
 
 /** Event for a participant whom a moderator removes from the room. */
 export interface YouKicked {

@@ -3,7 +3,6 @@
 from typing import TYPE_CHECKING, Final
 
 DISTRIBUTION: Final = "palaver-rtc"
-FORMER_DISTRIBUTION: Final = "palaver"
 
 if TYPE_CHECKING:
     VERSION: str
@@ -63,25 +62,3 @@ def _source_tree_version() -> str | None:
         return str(project["version"]) if project["name"] == DISTRIBUTION else None
     except OSError, ValueError, KeyError:
         return None
-
-
-def installed_twice() -> str | None:
-    """Return advice if both `palaver-rtc` and the distribution of its former name, `palaver`, are installed; otherwise None.
-
-    They share files, but pip treats them as independent and would delete files of the other one.
-    """
-    from importlib.metadata import PackageNotFoundError, distribution
-    from pathlib import Path
-
-    try:
-        former = distribution(FORMER_DISTRIBUTION)
-    except PackageNotFoundError:
-        return None
-    shared = Path(__file__).parents[1]
-    if not any(shared in Path(str(former.locate_file(file))).parents for file in former.files or ()):
-        return None
-    return (
-        f"the distribution {FORMER_DISTRIBUTION} {former.version} is still installed, and shares its files with "
-        f"{DISTRIBUTION} {_find_version()}; `pip uninstall {FORMER_DISTRIBUTION}`, and install the wheel of {DISTRIBUTION} "
-        "again at once (`pip install --force-reinstall`)"
-    )

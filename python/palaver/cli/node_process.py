@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from palaver.base.net.platform import raise_file_limit
-from palaver.base.version import debug_build_warning, installed_twice
+from palaver.base.version import debug_build_warning
 from palaver.cli.local_node import CONNECTION_FILE, store_connection_info
 from palaver.cli.stop_signals import IMMEDIATE, process_stop
 from palaver.errors import StartError
@@ -74,8 +74,6 @@ def run_node(
     from palaver.observe.logs import configure
 
     configure(settings.log)
-    if (warning := installed_twice()) is not None:
-        logging.getLogger("palaver").warning("%s", warning)
     notifier = SystemdNotifier(os.environ)
     raise_file_limit()
     release_free_memory()

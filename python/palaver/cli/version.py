@@ -2,9 +2,9 @@
 
 import platform
 
-from palaver.base.version import VERSION, installed_twice
+from palaver.base.version import VERSION
 from palaver.cli.options import Json
-from palaver.cli.output import print_error, print_result
+from palaver.cli.output import print_result
 
 
 def version(json: Json = False) -> None:
@@ -14,5 +14,3 @@ def version(json: Json = False) -> None:
     """
     versions = {"palaver": VERSION, "python": platform.python_version()}
     print_result(versions, f"palaver {VERSION}", json=json)
-    if (warning := installed_twice()) is not None:
-        print_error(f"palaver: {warning}")

@@ -318,8 +318,6 @@ class Client:
         """Create the data channel for lossy messages on a new connection to the media node. For MediaController only."""
         self._session.unreliable_channel.open(pc)
 
-    carry_lossy = open_data_channel  # name in release 0.2.0
-
     async def publish(
         self, track: MediaStreamTrack, *, source: str | None = None, label: str | None = None, paused: bool = False
     ) -> Publication:

@@ -387,8 +387,6 @@ class Room:
         """Return whether a peer has a producer of this source that is not paused."""
         return any(not self.producers[id].paused for id in self.sent_by(peer) if self.producers[id].source == source)
 
-    has_open = has_unpaused  # name in release 0.2.0
-
     def apply(self, event: Event) -> bool:  # noqa: PLR0912
         """Update the state from an event.
 

@@ -36,15 +36,4 @@ __all__ = [
 ]  # fmt: skip
 
 # The package palaver-core omits the rest of this file.
-from palaver.core.aliases import *
-
 __all__ += ["simulate", "simulation_scenarios"]
-
-# The message path of a node is exported only for programs of earlier releases. New code imports it from palaver.native.
-__all__ += [
-    "ClientLink", "ClientProxy", "Desk", "Dialogue", "FastPath", "FastPaths", "Ferry", "FrameError", "FrameParser",
-    "HeartbeatCache", "HeartbeatCaches", "Histogram", "LinkPipe", "Listener", "LoadRun", "LogTail", "MediaKind",
-    "MessageSizeError", "OfferAnswer", "Outbox", "Outboxes", "Passage", "Presence", "RateLimit", "RelayCopies",
-    "first_bad_sdp_line", "hs256", "json_shape", "media_of_sdp", "mend_text", "narrow_sdp", "take_messages", "tell_all",
-    "token_parts", "upgrade_request",
-]  # fmt: skip

@@ -25,7 +25,7 @@ class MemberChange:
 
 
 Change = MemberChange
-"""Alias of MemberChange for programs of earlier releases. The native core also looks the class up by this name."""
+"""Public alias of MemberChange. The native core looks the class up by this name."""
 
 
 @dataclass(frozen=True, slots=True)

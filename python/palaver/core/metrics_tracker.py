@@ -3,10 +3,7 @@
 import time
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final, overload
-
-if TYPE_CHECKING:
-    from palaver.core.gossip_summary import GossipSummary
+from typing import Final, overload
 
 MAX_NODES: Final = 65_536
 """Maximum number of tracked members, which bounds the memory. Equal to `max_members` of the gossip engine."""
@@ -25,6 +22,21 @@ class HeartbeatStats:
     """Smoothed interval between heartbeats in seconds, or 0.0 before the second one."""
     longest: float = 0.0
     """Longest interval between two heartbeats, in seconds."""
+
+
+@dataclass(frozen=True)
+class GossipSummary:
+    """Totals of a MetricsTracker over all members."""
+
+    gossips: int
+    heartbeats: int
+    suspicions: int
+    nodes: int
+    """Number of tracked members."""
+    most_suspected: tuple[str, ...]
+    """Up to five members, most frequently suspected first."""
+    untracked: int
+    """Number of observations that were dropped because `max_nodes` members were already tracked."""
 
 
 class MetricsTracker:
@@ -119,8 +131,6 @@ class MetricsTracker:
 
     def get_summary(self) -> GossipSummary:
         """Return the totals over all members."""
-        from palaver.core.gossip_summary import GossipSummary
-
         worst = sorted(self._suspicions.items(), key=lambda item: (-item[1], item[0]))[:5]
         return GossipSummary(
             gossips=sum(self._gossip.values()) - sum(self._counted_twice.values()),

@@ -506,10 +506,6 @@ class ClientGateway:
         except Exception:
             self.table.handler_failed(websocket)
 
-    def handle_messages(self, websocket: Connection, messages: list[Message]) -> None:
-        """Call `handle_message`. Exists for programs of earlier releases."""
-        self.handle_message(websocket, messages)
-
     def _make_policy(
         self, settings: GatewaySettings, token_in_query: bool, anonymous_origins: Sequence[str]
     ) -> HandshakePolicy:

@@ -9,7 +9,7 @@ from typing import Any, Final, Self
 import msgspec
 
 from palaver.auth.anonymous import AnonymousHandshake
-from palaver.core import FrameError, MessageSizeError
+from palaver.core.errors import FrameError, MessageSizeError
 from palaver.gateway.connection_table import ConnectionTable
 from palaver.gateway.discard_protocol import DiscardProtocol
 from palaver.gateway.frames import (

@@ -41,9 +41,9 @@ MAX_TICK_SECONDS = 0.25
 """Upper limit of the interval that the shortest timeout allows between two checks of the deadlines, in seconds."""
 EMPTY_TICKS = 4
 """Number of such intervals for which a table without connections sleeps. Sockets in their TLS handshake still have deadlines."""
-MAX_TICK_SECONDS_WHEN_BUSY = 0.02
+MIN_TICK_SECONDS = 0.02
 """Shortest interval of the tick with default settings, which a gateway with very many connections has, in seconds."""
-BUSY_CONNECTIONS = 3000
+CONNECTIONS_PER_TICK = 3000
 """Number of connections above which the gateway ticks more often, in proportion, to keep each tick short."""
 MIN_DEFERRING_CONNECTIONS = 64
 """Number of connections from which routine requests wait for the tick. With fewer, a tick would hardly find two requests."""
@@ -218,7 +218,7 @@ class ConnectionTable:
         self._tick_seconds = min(
             MAX_TICK_SECONDS, max(0.005, min(self.keepalive_seconds, settings.handshake_seconds) / 8)
         )
-        self.wheel = TimerWheel(min(self._tick_seconds, MAX_TICK_SECONDS_WHEN_BUSY), clock())
+        self.wheel = TimerWheel(min(self._tick_seconds, MIN_TICK_SECONDS), clock())
         self.next_id = _next_connection_id
         self.scratch = memoryview(bytearray(64 * 1024))
         """Shared buffer for incoming data that is processed or discarded immediately."""
@@ -298,7 +298,7 @@ class ConnectionTable:
 
     def _schedule_tick(self) -> None:
         self._is_asleep = not (self.sockets or self.half_open)
-        ticks = max(1, math.ceil(len(self.sockets) / BUSY_CONNECTIONS))
+        ticks = max(1, math.ceil(len(self.sockets) / CONNECTIONS_PER_TICK))
         interval = min(max(TICK_SECONDS / ticks, self.wheel.tick), self._tick_seconds)
         delay = seconds_until_tick(EMPTY_TICKS * self._tick_seconds if self._is_asleep else interval)
         self._timer, self._due_at = self.loop.call_later(delay, self._on_timer), time.monotonic() + delay

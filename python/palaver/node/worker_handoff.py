@@ -411,7 +411,7 @@ class WorkerHandoff:
             connection.anonymous = attached.anonymous
             connection.accepts_keepalives = client.accepts_keepalives or client.may_reset  # 0.8 sends only the latter
             self._signaling.connected(connection, attached.session, attached.last_seq, attached.room, attached.ticket)
-            self._gateway.handle_messages(connection, client.messages)
+            self._gateway.handle_message(connection, client.messages)
 
         self._gateway.adopt_socket(connected, attached.address, attached.host, attached.binary, begin, client.tls)
 

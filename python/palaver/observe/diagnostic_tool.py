@@ -2,7 +2,7 @@
 
 import time
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from palaver.core.metrics_tracker import MetricsTracker
 from palaver.core.node_views import NodeMetrics
@@ -94,16 +94,3 @@ def _members(count: int) -> str:
 
 def _times(count: int) -> str:
     return "once" if count == 1 else f"{count} times"
-
-
-# The package palaver-core omits the rest of this file.
-if not TYPE_CHECKING:  # programs of earlier releases may pass a report to the functions of msgspec.structs
-    from msgspec import defstruct
-
-    DiagnosticReport = defstruct(
-        "DiagnosticReport",
-        [("subject", str), ("healthy", bool), ("findings", tuple[str, ...])],
-        module=__name__,
-        namespace={"__doc__": DiagnosticReport.__doc__, "__str__": DiagnosticReport.__str__},
-        frozen=True,
-    )

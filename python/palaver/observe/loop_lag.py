@@ -29,5 +29,3 @@ class LoopLag:
         self.seconds += weight * (late - self.seconds)
         self.longest = max(self.longest, late)
         return self.seconds
-
-    ticked = record_tick  # name in earlier releases

@@ -54,27 +54,22 @@ Value = float | tuple[float, str]
 """Input of `counters` and `gauges` for one metric: a number, or a pair of a number and the metric's help text."""
 
 
-def counters(subsystem: str, values: Mapping[str, Value], help: Mapping[str, str] | None = None) -> list[Metric]:
-    """Create counters from a dict: `framesIn` of subsystem `gateway` becomes `gateway_frames_in`.
-
-    `help` has help texts by the keys of `values`, for values that are plain numbers.
-    """
-    return _unlabelled("counter", subsystem, values, help or {})
+def counters(subsystem: str, values: Mapping[str, Value]) -> list[Metric]:
+    """Create counters from a dict: `framesIn` of subsystem `gateway` becomes `gateway_frames_in`."""
+    return _unlabelled("counter", subsystem, values)
 
 
-def gauges(subsystem: str, values: Mapping[str, Value], help: Mapping[str, str] | None = None) -> list[Metric]:
-    """Create gauges from a dict, with names and help texts as in `counters`."""
-    return _unlabelled("gauge", subsystem, values, help or {})
+def gauges(subsystem: str, values: Mapping[str, Value]) -> list[Metric]:
+    """Create gauges from a dict, with names as in `counters`."""
+    return _unlabelled("gauge", subsystem, values)
 
 
-def _unlabelled(
-    kind: Literal["counter", "gauge"], subsystem: str, values: Mapping[str, Value], help_texts: Mapping[str, str]
-) -> list[Metric]:
+def _unlabelled(kind: Literal["counter", "gauge"], subsystem: str, values: Mapping[str, Value]) -> list[Metric]:
     metrics = []
     # Iterate over a copy, because the owner can add a key while another thread exports metrics.
     for key, value in dict(values).items():
         words = _CAMEL_CASE_BOUNDARY.sub("_", key).lower()
-        number, help = value if isinstance(value, tuple) else (value, help_texts.get(key, ""))
+        number, help = value if isinstance(value, tuple) else (value, "")
         help = help or f"{words.replace('_', ' ').capitalize()} of the {subsystem}."
         metrics.append(Metric(f"{subsystem}_{words.removesuffix('_total')}", kind, help, {(): number}))
     return metrics

@@ -8,7 +8,7 @@ import msgspec
 
 from palaver.protocol.methods.table import METHODS
 from palaver.protocol.schema import openrpc_with_class_names, to_ecma_pattern
-from palaver.protocol.schema_names import PUBLISHED_NAMES, REFERENCE
+from palaver.protocol.schema_names import REFERENCE
 
 Schema = dict[str, Any]
 
@@ -37,8 +37,6 @@ def declarations(*others: type[msgspec.Struct]) -> str:
     document = openrpc_with_class_names("")
     _, other_schemas = msgspec.json.schema_components(others, ref_template=REFERENCE)
     structs = document["components"]["schemas"] | to_ecma_pattern(other_schemas)
-    for name in structs.keys() & PUBLISHED_NAMES.keys():
-        structs[PUBLISHED_NAMES[name]] = structs[name] | {"description": f"@deprecated Use `{name}`.", "extends": name}
     return "\n".join(
         [
             _HEAD,
@@ -60,8 +58,6 @@ def _interface(name: str, struct: Schema) -> str:
     )
     if not fields:
         return f"{_comment(struct)}export type {name} = Record<string, never>;\n"
-    if "extends" in struct:
-        return f"{_comment(struct)}export interface {name} extends {struct['extends']} {{}}\n"
     return f"{_comment(struct)}export interface {name} {{\n{fields}}}\n"
 
 

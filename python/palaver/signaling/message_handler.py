@@ -21,9 +21,7 @@ from palaver.protocol.codec import JSON, KEEPALIVE_FRAMES, MSGPACK, Codec, encod
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.conversation import SendMessage
 from palaver.protocol.methods.session import MAX_NODES, Join
-from palaver.protocol.methods.transport import IceCandidate, SdpAnswer, SdpOffer
 from palaver.protocol.request import Envelope, Request, UndecodableRequest
-from palaver.protocol.types import Params
 from palaver.records.write_queue import ResultFuture, completed
 from palaver.rooms.session import SignalingSession
 from palaver.rooms.session_manager import SessionManager
@@ -93,8 +91,6 @@ _WAITING_OUTCOMES: Final = frozenset({Wait, Forward, CoroutineType})
 _NOT_CONNECTED: Final = "its socket has closed, was not passed to connected(), or belongs to a room of another node"
 _DICT_KEYS: Final = ("sender", "method", "params", "jsonrpc", "id")
 """Keys of a program's request. The last two let a program pass on a client's decoded request, which the program then answers."""
-
-_MessageOrCaller = MessageOrDict | ClientConnectionState | None
 
 
 @part_of_node("node.message_handler")
@@ -466,48 +462,34 @@ class SignalingMessageHandler:
             self.disconnected(connection, backlog.close_code)
 
     # --- entry points into the router ---
-    # Each returns and raises what `SignalingRouter.route` does. Earlier releases took a caller and params instead of a message.
+    # Each returns and raises what `SignalingRouter.route` does.
 
-    def handle_join(
-        self, message: _MessageOrCaller = None, join: Join | None = None, *, caller: _MessageOrCaller = None
-    ) -> Outcome:
+    def handle_join(self, message: MessageOrDict) -> Outcome:
         """Handle a `join`: let the sender enter a room, or resume its session."""
         if type(message) is not Message or message.method != "join":
-            message = self._to_message("join", caller or message, join)
+            message = self._to_message("join", message)
         return self.router.route(message)
 
-    def handle_offer(
-        self, message: _MessageOrCaller = None, offer: SdpOffer | None = None, *, caller: _MessageOrCaller = None
-    ) -> Outcome:
+    def handle_offer(self, message: MessageOrDict) -> Outcome:
         """Handle an `sdpOffer`: pass it to a peer, or get the media node's answer."""
         if type(message) is not Message or message.method != "sdpOffer":
-            message = self._to_message("sdpOffer", caller or message, offer)
+            message = self._to_message("sdpOffer", message)
         return self.router.route(message)
 
-    def handle_answer(
-        self, message: _MessageOrCaller = None, answer: SdpAnswer | None = None, *, caller: _MessageOrCaller = None
-    ) -> Outcome:
+    def handle_answer(self, message: MessageOrDict) -> Outcome:
         """Handle an `sdpAnswer`: pass it to the peer or media node that has made the offer."""
         if type(message) is not Message or message.method != "sdpAnswer":
-            message = self._to_message("sdpAnswer", caller or message, answer)
+            message = self._to_message("sdpAnswer", message)
         return self.router.route(message)
 
-    def handle_ice(
-        self,
-        message: _MessageOrCaller = None,
-        candidates: IceCandidate | None = None,
-        *,
-        caller: _MessageOrCaller = None,
-    ) -> Outcome:
+    def handle_ice(self, message: MessageOrDict) -> Outcome:
         """Handle an `iceCandidate`: pass the candidates to a peer or the media node."""
         if type(message) is not Message or message.method != "iceCandidate":
-            message = self._to_message("iceCandidate", caller or message, candidates)
+            message = self._to_message("iceCandidate", message)
         return self.router.route(message)
 
-    def _to_message(self, method: str, source: _MessageOrCaller, params: Params | None) -> Message:
-        """Return the message for a dict, or for a caller and params. Raise ValueError for a message of another method."""
-        if isinstance(source, ClientConnectionState) and params is not None:
-            return Message(source, JSON, method, UNSET, self.clock(), 0, params, finish=self._finish_for_program)
+    def _to_message(self, method: str, source: MessageOrDict) -> Message:
+        """Return the message for a dict. Raise ValueError for a message of another method."""
         message = source if isinstance(source, Message) else self._from_dict(source, method)
         if message.method != method:
             raise ValueError(f"expected a message of the method {method}, not of {message.method}")

@@ -35,7 +35,7 @@ const options: TokenOptions[] = [
   { video: { publish: false } },
 ];
 void makeToken("prod", "secret", "ada", ANY_ROOM, options[0]);
-// Calls for earlier releases are deprecated, but compile.
+// Calls that may be rejected are deprecated, but compile.
 void makeToken("prod", "secret", "ada");
 void makeToken("prod", "secret", "ada", maybe, { tenant: 7, can_publish: false });
 export { hand, later, left, named, options, own, text, words };

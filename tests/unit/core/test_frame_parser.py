@@ -2,7 +2,7 @@
 
 import pytest
 
-from palaver.core import FrameError, MessageSizeError
+from palaver.core.errors import FrameError, MessageSizeError
 from palaver.native import FrameParser
 from unit.gateway.raw_websocket import BINARY, CONTINUATION, PING, TEXT, frame
 

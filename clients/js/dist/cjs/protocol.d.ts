@@ -20,9 +20,6 @@ export interface AdmitResult {
     /** Whether the person was waiting for admission. */
     changed: boolean;
 }
-/** @deprecated Use `AdmitResult`. */
-export interface Admitted extends AdmitResult {
-}
 export interface AgentReportParams {
     /** Number of jobs that the worker has. */
     jobs?: number | undefined;
@@ -102,12 +99,6 @@ export interface BanView {
     until?: number | null | undefined;
     reason?: string | undefined;
 }
-/** @deprecated Use `ProducerIdParams`. */
-export interface ById extends ProducerIdParams {
-}
-/** @deprecated Use `ConsumerIdsParams`. */
-export interface ByIds extends ConsumerIdsParams {
-}
 /** W3C RTCIceCandidateInit (webrtc-pc § 4.8.1.1) with its own field names. An empty `candidate` means end-of-candidates. */
 export interface Candidate {
     candidate: string;
@@ -131,9 +122,6 @@ export interface ChangeEncodingResult {
     applied: Encoding[];
     version: number;
 }
-/** @deprecated Use `ChangeRoomSettings`. */
-export interface ChangeRoom extends ChangeRoomSettings {
-}
 /** Admin API request that changes a room. null resets a setting.
 
 The lock, call topology and times can only be changed for rooms that were configured in advance. */
@@ -156,9 +144,6 @@ export interface ChangeRoomSettings {
     /** Time that the empty room stays open, in seconds. Default: `rooms.empty_seconds`. */
     emptyS?: number | null | undefined;
 }
-/** @deprecated Use `ChangedFlagResult`. */
-export interface Changed extends ChangedFlagResult {
-}
 export interface ChangedFlagResult {
     changed: boolean;
 }
@@ -174,9 +159,6 @@ export interface ChaosInjectResult {
     faultId: string;
     /** Milliseconds since the Unix epoch. */
     until: number;
-}
-/** @deprecated Use `ClaimLease`. */
-export interface Claim extends ClaimLease {
 }
 /** Request to acquire or extend a lease, a named lock that one participant of a room holds at a time. */
 export interface ClaimLease {
@@ -231,9 +213,6 @@ export interface ConsumerClosed {
 export interface ConsumerIdsParams {
     id?: string | null | undefined;
     ids?: string[] | null | undefined;
-}
-/** @deprecated Use `ConsumerBatchItem`. */
-export interface ConsumerItem extends ConsumerBatchItem {
 }
 /** Event with the simulcast layer that a subscriber now receives, or the reason why the subscriber receives none. */
 export interface ConsumerLayers {
@@ -330,9 +309,6 @@ export interface Deletion {
     identity: string;
     until: number;
     id?: string | undefined;
-}
-/** @deprecated Use `RelayDeliveryResult`. */
-export interface Delivered extends RelayDeliveryResult {
 }
 export interface Disconnect {
     keep?: boolean | undefined;
@@ -461,9 +437,6 @@ export interface Invitation {
 export interface InvitationList {
     invitations: Invitation[];
 }
-/** @deprecated Use `RevokeInvitationResult`. */
-export interface InvitationRevoked extends RevokeInvitationResult {
-}
 /** Progress of a job offer that an agent worker has accepted. */
 export interface JobOfferStatus {
     job: string;
@@ -526,9 +499,6 @@ export interface Join {
     /** Lost session that the client replaces unasked. */
     previous?: Resume | null | undefined;
 }
-/** @deprecated Use `JoinSdpAnswer`. */
-export interface JoinAnswer extends JoinSdpAnswer {
-}
 /** Request in which a node asks the application's server to authorize a join. */
 export interface JoinAuthorizationRequest {
     /** Id of the request, unchanged when the node retries. */
@@ -577,12 +547,6 @@ export interface JoinOffer {
     sdp: string;
     generation?: number | undefined;
     direction?: "recv" | "send" | undefined;
-}
-/** @deprecated Use `JoinAuthorizationRequest`. */
-export interface JoinQuestion extends JoinAuthorizationRequest {
-}
-/** @deprecated Use `JoinAuthorizationResponse`. */
-export interface JoinReply extends JoinAuthorizationResponse {
 }
 export interface JoinResult {
     session: SessionInfo;
@@ -646,9 +610,6 @@ export interface LayerIndices {
     spatial: number;
     temporal: number;
 }
-/** @deprecated Use `LayerIndices`. */
-export interface Layers extends LayerIndices {
-}
 /** Current holder of a lease, with the fencing token. */
 export interface Lease {
     peer: string;
@@ -671,9 +632,6 @@ export interface Leave {
     reason?: string | undefined;
     mayReturn?: boolean | undefined;
 }
-/** @deprecated Use `MediaTransportView`. */
-export interface LineView extends MediaTransportView {
-}
 export type ListInvitations = Record<string, never>;
 export interface LockRoom {
     mode?: "closed" | "knock" | undefined;
@@ -688,9 +646,6 @@ export interface LockView {
     mode: "closed" | "knock";
     message?: string | undefined;
     admit?: string[] | undefined;
-}
-/** @deprecated Use `MediaErrorReport`. */
-export interface MediaError extends MediaErrorReport {
 }
 export interface MediaErrorReport {
     where: string;
@@ -831,9 +786,6 @@ export interface MuteTarget {
     allExcept?: string[] | null | undefined;
     source?: "camera" | "data" | "microphone" | "screen" | "screenAudio" | null | undefined;
 }
-/** @deprecated Use `NetworkQualityParams`. */
-export interface NetworkQuality extends NetworkQualityParams {
-}
 export interface NetworkQualityParams {
     peer?: string | null | undefined;
     rttMs?: number | null | undefined;
@@ -864,9 +816,6 @@ export interface NodeRef {
 export interface NotModifiedResult {
     unchanged: boolean;
 }
-/** @deprecated Use `JobOfferStatus`. */
-export interface OfferStatus extends JobOfferStatus {
-}
 /** The caller's own participant, in the result of a join. */
 export interface OwnPeerInfo {
     peer: string;
@@ -885,9 +834,6 @@ export interface OwnPeerInfo {
     lastPacket?: number | undefined;
     /** Id of your last message that the room has, or empty. Only set after a resume. */
     lastMessage?: string | null | undefined;
-}
-/** @deprecated Use `OwnProducerInfo`. */
-export interface OwnProducer extends OwnProducerInfo {
 }
 /** Current state of one of the caller's own producers, in the result of a join. */
 export interface OwnProducerInfo {
@@ -955,9 +901,6 @@ export interface ParticipantView {
     dataLinks?: number | undefined;
     /** Whether the participant has neither a token nor an invitation. */
     anonymous?: boolean | undefined;
-}
-/** @deprecated Use `ProducerPauseFlags`. */
-export interface PauseBits extends ProducerPauseFlags {
 }
 export interface PauseProducerResult {
     paused: ProducerPauseFlags;
@@ -1085,9 +1028,6 @@ export interface PreparedRoomView {
     listedPeers?: number | null | undefined;
     /** Group that may chat. `participants`, the default, excludes observers. */
     chat?: "everybody" | "moderators" | "participants" | null | undefined;
-}
-/** @deprecated Use `PreparedRoomView`. */
-export interface PreparedView extends PreparedRoomView {
 }
 export interface ProducerAdded {
     id: string;
@@ -1255,9 +1195,6 @@ export interface ReplaceTrack {
     source?: "camera" | "data" | "microphone" | "screen" | "screenAudio" | null | undefined;
     label?: string | null | undefined;
 }
-/** @deprecated Use `AgentReportParams`. */
-export interface ReportAgent extends AgentReportParams {
-}
 export interface ReportRecording {
     /** Reason why published media do not reach the disk. Empty: all do. */
     problem?: string | undefined;
@@ -1298,12 +1235,6 @@ export interface RevokeInvitation {
 export interface RevokeInvitationResult {
     /** False if the invitation was already revoked, or had no effect left. */
     changed: boolean;
-}
-/** @deprecated Use `CloseRoomResult`. */
-export interface RoomClosed extends CloseRoomResult {
-}
-/** @deprecated Use `RoomProperties`. */
-export interface RoomHead extends RoomProperties {
 }
 export interface RoomInfo {
     room?: string | null | undefined;
@@ -1499,9 +1430,6 @@ export interface StartRecording {
     /** Layout of one MP4 file that is made after the recording. Default: `recording.mix`. */
     mix?: "audio" | "grid" | "none" | "speaker" | null | undefined;
 }
-/** @deprecated Use `StatsParams`. */
-export interface Stats extends StatsParams {
-}
 export interface StatsParams {
     producer?: string | null | undefined;
     consumer?: string | null | undefined;
@@ -1570,9 +1498,6 @@ export interface TransportState {
     transport: string;
     state: "closed" | "connected" | "connecting" | "failed" | "new";
 }
-/** @deprecated Use `NotModifiedResult`. */
-export interface Unchanged extends NotModifiedResult {
-}
 export interface UnlockRoom {
     ifVersion?: number | null | undefined;
 }
@@ -1620,9 +1545,6 @@ export interface ValidateTokenResult {
     reason?: string | undefined;
     /** For a refused `enter`: the message of that error. */
     message?: string | undefined;
-}
-/** @deprecated Use `RoomVersionResult`. */
-export interface VersionResult extends RoomVersionResult {
 }
 /** Participant who caused an event. For the admin API, `identity` and `sid` are both `operator`. */
 export interface WebhookActor {
@@ -1777,9 +1699,6 @@ export interface WebhookRoom {
     /** Group that may chat, unless `participants`. Only in `room_updated`. */
     chat?: "everybody" | "moderators" | "participants" | undefined;
 }
-/** @deprecated Use `WebhookBanOrRevocation`. */
-export interface WebhookRuling extends WebhookBanOrRevocation {
-}
 /** State of the room and of the event's participant after an event. The fields are those of the admin API. */
 export interface WebhookState {
     participants?: number | undefined;
@@ -1810,12 +1729,6 @@ export interface WebhookTrack {
     /** Name of a codec in SDP, such as `VP9` or `opus`. */
     backupCodec?: string | undefined;
     metadata?: string | undefined;
-}
-/** @deprecated Use `AgentWorkerView`. */
-export interface WorkerView extends AgentWorkerView {
-}
-/** @deprecated Use `OwnPeerInfo`. */
-export interface You extends OwnPeerInfo {
 }
 /** Event for a participant whom a moderator removes from the room. */
 export interface YouKicked {

@@ -13,7 +13,6 @@ from palaver.cli.doctor import (
     events,
     file_limit,
     gateway_url,
-    installation,
     kernel,
     keys,
     media,
@@ -52,7 +51,6 @@ CHECKS: Final[dict[str, Check]] = {
     "majority": members.check_majority,
     "file limits": file_limit.check,
     "kernel": kernel.check,
-    "installation": installation.check,
 }
 LOCAL_CHECKS: Final = frozenset(
     {"ports", "state directory", "certificate", "origins and proxies", "file limits", "kernel"}

@@ -234,8 +234,6 @@ class IdentityStore:
             is_newer = False
         return is_newer or invitation.not_after < time.time() <= stored.not_after
 
-    holds_later = has_newer_credentials  # name in release 0.2.0
-
 
 def workers_share_invitation(cluster: ClusterSettings, state_dir: Path) -> bool:
     """Return whether the workers of the machine with this state directory get their keys from one invitation or cluster.secret.

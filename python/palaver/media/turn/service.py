@@ -99,13 +99,9 @@ class TurnService:
         live: LiveSettings,
         sessions: SessionManager,
         gateway: ClientGateway,
-        send: object = None,
         store: ReplicatedEntryStore | None = None,
     ) -> None:
-        """Create the service. Without the node's `store`, revocations are neither stored nor replicated.
-
-        `send` is never called, because all members read revocations from the store. Programs of earlier releases pass it.
-        """
+        """Create the service. Without the node's `store`, revocations are neither stored nor replicated."""
         self.server: LocalTurnServer | None = None
         self.status: TurnStatus | None = None
         """Description of this node's server for the other members, as of the latest `update`."""
