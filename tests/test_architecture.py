@@ -54,6 +54,26 @@ def test_no_process_is_started_on_uvloop_with_options_that_need_setuid() -> None
     assert users == {"cli/workers.py"}, "only the supervisor of workers runs on asyncio's own loop"
 
 
+def test_the_package_has_at_most_24_folders_at_its_top() -> None:
+    assert len([*(ROOT / "python/palaver").glob("*/__init__.py")]) <= 24
+
+
+def test_the_wiring_of_a_node_assigns_no_attribute_of_a_component() -> None:
+    node = ROOT / "python/palaver/node"
+    assigned = [
+        f"{path.name}: {ast.unparse(target)}"
+        for path in (
+            *(node / f"{name}.py" for name in ("node", "wiring", "operations", "clustering")),
+            *node.glob("subsystems/*.py"),
+        )
+        for target in ast.walk(ast.parse(path.read_text("utf-8")))
+        if isinstance(target, ast.Attribute)
+        and isinstance(target.ctx, ast.Store)
+        and ast.unparse(target.value) != "self"
+    ]
+    assert assigned == []
+
+
 def test_the_architecture_page_lists_every_package_and_only_existing_files() -> None:
     """docs/architecture.md has a row for each package and crate, and each file that it and the pages beside it name is there."""
     package = ROOT / "python/palaver"

@@ -19,7 +19,7 @@ from harness.programs.manual import GATEWAY, code_blocks
 from harness.services.coturn import coturn, needs_coturn, relay_settings
 from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client.credentials import Credentials
-from palaver.node.wiring import SingleNodeRoomDirectory
+from palaver.node.room_directory import SingleNodeRoomDirectory
 
 
 async def test_js_client_raises_a_typed_error_with_the_reason_for_a_rejected_request(meeting: Meeting) -> None:

@@ -17,6 +17,7 @@ from palaver.admin import AdminResponse
 from palaver.admin.operation import OperationCall
 from palaver.admin.recordings import RecordingsApi, StartRecordingBody
 from palaver.base.tasks import cancel_and_wait
+from palaver.features.recording.controller import RecordingBackend
 from palaver.features.recording.feature import Recordings
 from palaver.protocol.mixes import Mix, Mp4Options, RecordedObject, RecordingPart
 from palaver.recording.lifecycle import (
@@ -203,8 +204,9 @@ def start_manager(folder, events):
     stage = Stage(node_settings(recording={"folder": str(folder)}), {"slow": SlowMedia()}, observer=events.append)
     closed_room = AsyncMock(return_value=AdminResponse(404, b""))
     manager = MixManager(LiveSettings(stage.settings), stage.plane.sessions, closed_room, lambda id: False)
-    stage.plane.sessions.features.get(Recordings).controller.on_mix_requested = manager.begin
-    stage.plane.sessions.features.get(Recordings).controller.wait_until_stored = manager.wait_until_stored
+    stage.plane.sessions.features.get(Recordings).controller.use(
+        RecordingBackend(begin=manager.begin, wait_until_stored=manager.wait_until_stored)
+    )
     return stage, manager
 
 

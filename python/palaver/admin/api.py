@@ -58,11 +58,12 @@ class AdminApi:
         nodes: ClusterAdminClient | None = None,
         *,
         wide_names: bool = False,
+        why_unavailable: Callable[[], str | None] | None = None,
     ) -> None:
         """`notify_participants` sends pending events to clients after each operation. `nodes` is None without a cluster."""
         self._notify_participants = notify_participants
         self.decode = partial(decode_request, wide_names=wide_names)
-        self.why_unavailable: Callable[[], str | None] = lambda: None
+        self.why_unavailable = why_unavailable or (lambda: None)
         """Function that returns why the node refuses all operations outside NODE_PATHS, or None."""
         self._forwarder = None if nodes is None else RequestForwarder(nodes, self.execute)
         self.operations = (

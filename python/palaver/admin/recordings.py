@@ -110,7 +110,7 @@ class RecordingsApi:
             egress=msgspec.json.decode(call.door_arguments.get("egress", "null"), type=EgressOptions | None),
         )
         result = StartRecordingResult(has_started, room.part(RecordingState).mix if has_started else None)
-        return then(self._recordings.wait_until_stored(requested_id(room)), lambda _: result)
+        return then(self._recordings.backend.wait_until_stored(requested_id(room)), lambda _: result)
 
     def stop(self, call: OperationCall) -> ChangedFlagResult:
         name = call.path["room"]

@@ -104,7 +104,9 @@ def create_node(
         if node.started.is_set():
             running._release_node()
 
-    callbacks = ApplicationCallbacks(bind(app._join_callback, join_calls), bind(app._event_callback, event_calls))
+    callbacks = ApplicationCallbacks(
+        bind(app._join_callback, join_calls), bind(app._event_callback, event_calls), app._describe()
+    )
     node = SignalingNode(
         settings,
         source,
@@ -121,8 +123,6 @@ def create_node(
     if app._login is not None and (authenticate := bind(partial(app._login.call, copy_context()), login_calls)):
         warnings = RefusalLog(node.gateway.table.clock)  # the gateway's own log would raise a health issue
         node.gateway.table.log_in = partial(log_in, node, running, authenticate, app._login_origins, warnings)
-    if node.rooms is not None:
-        node.rooms.app = app._describe()
     app._register_methods(node.plane.router, running)
     return node, running
 
@@ -227,8 +227,7 @@ async def _create_with_lock(
             requires_ports=requires_ports,
         )
         node.gateway.is_mounted = given.is_mounted
-        if lock is not None:
-            lock.reserve_for(node)
+        node.reserve_state_directory()
         undo.pop_all()
     return node, running
 

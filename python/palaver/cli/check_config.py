@@ -114,7 +114,7 @@ def _key_set_errors(auth: AuthSettings, warnings: list[str]) -> Iterator[str]:
     from palaver.http import KeySets
 
     async def read() -> None:
-        sets = KeySets(replace(auth, jwks=files), lambda keys: None)
+        sets = KeySets(replace(auth, jwks=files))
         try:
             await sets.start()
             warnings.extend(sets.unusable)

@@ -19,12 +19,13 @@ from palaver.base.net.platform import has_peer_closed
 from palaver.core import CoreError
 from palaver.errors import StartError
 from palaver.gateway.connection import WebSocketConnection, encode_dict
-from palaver.gateway.connection_table import ConnectionTable, RefusalReporter, Socket, log
+from palaver.gateway.connection_table import ConnectionTable, HttpRequestHandler, RefusalReporter, Socket, log
 from palaver.gateway.counters import GatewayCounters
 from palaver.gateway.frames import MAX_REASON_BYTES
 from palaver.gateway.handshake import split_list
 from palaver.gateway.inbox import MAX_PENDING_CONNECTIONS, ClosableQueue, Inbox
 from palaver.gateway.message_handler import Message, MessageHandler, batch_receiver
+from palaver.gateway.page_source import PageSource
 from palaver.gateway.policy import HandshakePolicy, normal_address
 from palaver.gateway.refusal import HttpRefusal
 from palaver.gateway.socket_intake import SocketIntake
@@ -136,9 +137,12 @@ class ClientGateway:
         close_seconds: float = 3.0,
         linger_seconds: float = 1.0,
         is_ready: Callable[[], bool] | None = None,
+        why_unavailable: Callable[[], str | None] | None = None,
         report_refusal: RefusalReporter = lambda address, reason, message: None,
         may_read: Callable[[], bool] | None = None,
         may_write: Callable[[], bool] | None = None,
+        sends_keepalives: Callable[[], bool] = lambda: False,
+        may_defer_routine: bool = False,
         ticket_secrets: int = -1,
     ) -> None:
         """Create a gateway that does not listen yet.
@@ -146,7 +150,8 @@ class ClientGateway:
         `is_ready` is the answer to health checks of load balancers. `may_read` is called before received data is
         processed. If it returns False, the caller must call `table.read_deferred` later. `may_write` is called before
         queued frames are written at the end of a loop turn. If it returns False, the caller must call `table.flush`
-        later. `ticket_secrets` is the descriptor of the secrets for TLS session tickets that workers share.
+        later. `ticket_secrets` is the descriptor of the secrets for TLS session tickets that workers share. ConnectionTable
+        describes the other arguments.
         """
         settings = GatewaySettings() if settings is None else settings
         if not isinstance(settings, GatewaySettings):
@@ -178,6 +183,9 @@ class ClientGateway:
             report_refusal=report_refusal,
             may_read=may_read,
             may_write=may_write,
+            why_unavailable=why_unavailable or (lambda: None),
+            sends_keepalives=sends_keepalives,
+            may_defer_routine=may_defer_routine,
         )
         self._receive = batch_receiver(handler)
         self._acceptor = Acceptor(
@@ -188,7 +196,6 @@ class ClientGateway:
             self._count_unfinished,
         )
         self.expects_resumes: Callable[[], bool] = lambda: False
-        """Function that returns whether new connections must wait in the kernel until earlier ones have authenticated."""
         self._resuming: list[WebSocketConnection] = []
         """Connections that have opened while resumes were expected, and may not have authenticated yet."""
         self.intake = SocketIntake(self.table, self._open_kept)
@@ -451,13 +458,26 @@ class ClientGateway:
         else:
             transport.start(AdoptedSocketProtocol(self.table, adopt))
 
+    def serve_other_paths(self, door: HttpRequestHandler, pages: PageSource) -> None:
+        """Pass the requests for other protocols to `door`, and answer those for files from `pages`. Both need the gateway."""
+        self.table.door, self.table.pages = door, pages
+
+    def follow_router(
+        self, may_read: Callable[[], bool], may_write: Callable[[], bool], expects_resumes: Callable[[], bool]
+    ) -> None:
+        """Ask a started router, which needs the gateway. The first two functions replace those of the constructor.
+
+        `expects_resumes` returns whether new connections must wait in the kernel until earlier ones have authenticated.
+        """
+        self.table.may_read, self.table.may_write, self.expects_resumes = may_read, may_write, expects_resumes
+
     def steer_by_room(self, steering: Steering, *, with_tls: bool = False) -> None:
         """Offer each new socket to `steering` whose request names a room, by `?room=` or in the token of a LiveKit client.
 
         Sockets with TLS are only offered `with_tls`, and if they use TLS 1.3 and the settings have several workers.
         """
         self._steering, self._steers_tls = steering, with_tls
-        self.intake.find_inbox = lambda room: None
+        self.intake.steer_to(lambda room: None)
 
     def is_routed(self, connection: Connection) -> bool:
         """Return whether a load balancer may have chosen this node by the client's room."""

@@ -175,6 +175,12 @@ class ConnectionTable:
     report_refusal: RefusalReporter = lambda address, reason, message: None
     may_read: Callable[[], bool] | None = None
     may_write: Callable[[], bool] | None = None
+    why_unavailable: Callable[[], str | None] = lambda: None
+    """Function that returns why the node serves no request at any entrance, or None."""
+    sends_keepalives: Callable[[], bool] = lambda: False
+    """Function that returns whether quiet clients get keepalive notifications, which belong to the signaling protocol."""
+    may_defer_routine: bool = False
+    """Whether the handler speaks the node's protocols, whose routine requests may wait for the tick."""
 
     def __post_init__(self) -> None:
         settings, clock = self.settings, self.clock
@@ -202,12 +208,6 @@ class ConnectionTable:
         self.turn: TurnEntrance | None = None
         self.followers: list[ConnectionTable] = []
         """Other tables that get the same settings at a reload."""
-        self.why_unavailable: Callable[[], str | None] = lambda: None
-        """Function that returns why the node serves no request at any entrance, or None."""
-        self.sends_keepalives: Callable[[], bool] = lambda: False
-        """Function that returns whether quiet clients get keepalive notifications, which belong to the signaling protocol."""
-        self.may_defer_routine = False
-        """Whether the handler speaks the node's protocols, whose routine requests may wait for the tick."""
         self.closing = False
         self.draining = False
         self.is_write_blocked = False

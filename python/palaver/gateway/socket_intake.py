@@ -75,6 +75,10 @@ class SocketIntake:
                 record_abort(table, peer, "TLS", handshake_advice.advice_for_tls_error(tls_error(reason)))
         table.notify_if_empty()
 
+    def steer_to(self, find_inbox: InboxFinder) -> None:
+        """Pass each new socket whose request names a room to the worker that `find_inbox` returns for it."""
+        self.find_inbox = find_inbox
+
     def _steer(self, find_inbox: InboxFinder) -> None:
         door, counters = self._table.door, self._table.counters
         try:

@@ -37,9 +37,9 @@ class KeySets:
     `configure`, and by `refresh_for_unknown_key`. Call `close` at the end.
     """
 
-    def __init__(self, settings: AuthSettings, trust: Callable[[Keys], None]) -> None:
+    def __init__(self, settings: AuthSettings) -> None:
         self._settings = settings
-        self._trust = trust
+        self._trust: Callable[[Keys], None] = lambda keys: None
         self._sets: dict[str, Keys] = {}
         self.read_failures: dict[str, str] = {}
         """Reason why a key set could not be read in the last refresh, by file name or URL."""
@@ -54,8 +54,9 @@ class KeySets:
         """Error messages for the JSON Web Key Sets that were read but contain no usable key."""
         return [*self._unusable_sets.values()]
 
-    async def start(self) -> None:
+    async def start(self, trust: Callable[[Keys], None] = lambda keys: None) -> None:
         """Read all sets. Raises SettingsError if a file is unusable. A URL may fail, because it can become available later."""
+        self._trust = trust
         await self.refresh()
         for source, reason in self.read_failures.items():
             if not _is_url(source):

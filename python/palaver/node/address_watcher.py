@@ -3,15 +3,12 @@
 import asyncio
 import logging
 import time
-from collections.abc import Callable
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import Final
 
 from palaver.errors import StartError
-
-if TYPE_CHECKING:
-    from palaver.media import EmbeddedMediaNode
-    from palaver.node.cluster_rooms import RoomRouterDriver
-    from palaver.settings import LiveSettings
+from palaver.node.cluster_rooms import RoomRouterDriver
+from palaver.node.media_host import MediaHost
+from palaver.settings import LiveSettings
 
 log = logging.getLogger(__name__)
 
@@ -23,28 +20,20 @@ TIMEOUT_SECONDS: Final = 2.0
 """Time for which a query waits for the source, in seconds. A shutdown may have to wait for the query."""
 
 
-class WatchedNode(Protocol):
-    live: LiveSettings
-    media: EmbeddedMediaNode | None
-    rooms: RoomRouterDriver | None
-
-
 class AddressWatcher:
     """Service that keeps the announced addresses of the native media engine current. `run` must run in a task."""
 
-    def __init__(self, node: WatchedNode) -> None:
-        self.listeners: list[Callable[[], None]] = []
-        """Functions that are called after `announced_addresses` of the node's media engine has changed."""
-        self._node = node
+    def __init__(self, live: LiveSettings, host: MediaHost, rooms: RoomRouterDriver | None) -> None:
+        self._live, self._host, self._rooms = live, host, rooms
         self._error = ""
         """Reason why the latest query has failed, or an empty string."""
 
     async def run(self) -> None:
         """Ask for the public addresses regularly, and soon after a connection has failed."""
         refreshed_at, failure_count = time.monotonic(), 0
-        while self._node.media is not None:
+        while self._host.engine is not None:
             await asyncio.sleep(CHECK_SECONDS)
-            media = self._node.media
+            media = self._host.engine
             if media.failure_count != failure_count or time.monotonic() - refreshed_at >= REFRESH_SECONDS:
                 refreshed_at, failure_count = time.monotonic(), media.failure_count
                 try:
@@ -56,11 +45,11 @@ class AddressWatcher:
         """Ask the source of the public addresses, and announce the result. A failure keeps the previous addresses."""
         from palaver.media.address_discovery import address_source
 
-        media = self._node.media
+        media = self._host.engine
         if media is None or not media.announced_addresses:
             return
         discovered: tuple[str, ...] = ()
-        if (source := address_source(self._node.live.tree)) is not None:
+        if (source := address_source(self._live.tree)) is not None:
             try:
                 discovery = await asyncio.to_thread(source.discover, TIMEOUT_SECONDS)
             except StartError as error:
@@ -76,11 +65,11 @@ class AddressWatcher:
 
     def announce(self) -> None:
         """Make the engine announce the discovered addresses and the current media.advertise."""
-        media, rooms = self._node.media, self._node.rooms
+        media, rooms = self._host.engine, self._rooms
         if media is None:
             return
         before = media.announced_addresses
-        if unserved := media.announce((*media.discovered_addresses, *self._node.live.media.advertise)):
+        if unserved := media.announce((*media.discovered_addresses, *self._live.media.advertise)):
             log.warning("these media addresses only take effect after a restart: %s", ", ".join(unserved))
         if media.announced_addresses == before:
             return
@@ -88,5 +77,3 @@ class AddressWatcher:
         log.info("the announced media addresses have changed", extra={"addresses": hosts})
         if rooms is not None and rooms.has_started:
             rooms.router.roster.set_status(pipe_addresses=media.pipe_addresses)
-        for listener in self.listeners:
-            listener()

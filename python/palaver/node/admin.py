@@ -9,7 +9,6 @@ from palaver.admin import (
     BansApi,
     ClusterApi,
     DrainApi,
-    EventsApi,
     InvitationsApi,
     NodeApi,
     ParticipantsApi,
@@ -22,7 +21,6 @@ from palaver.admin.open_rooms import moving_rooms_operation
 from palaver.admin.relay_clients import RelayClientsApi
 from palaver.admin.room_state import RoomStateApi
 from palaver.cluster.rooms.owner_requests import RequestHandler
-from palaver.features.recording.feature import Recordings
 from palaver.node.cluster_admin import GossipClusterAdmin, MajoritySource, NatsClusterAdmin, StatusSource
 from palaver.node.event_delivery import event_order_operations
 from palaver.node.gossip_membership import GossipMembership
@@ -39,30 +37,27 @@ class NodeAdminService(NamedTuple):
     """Admin API for the operator, or None if it is disabled."""
     handle_request: RequestHandler
     """Handler of requests from the admin APIs of other nodes."""
-    events: EventsApi
     door_api: AdminApi
     """Room operations for `node.room`, and for other server APIs such as LiveKit's RoomService. Always enabled."""
 
 
 def create_admin(node: NodeParts) -> NodeAdminService:
-    plane, cluster, rooms, webhooks = node.plane, node.cluster, node.rooms, node.webhooks
+    plane, cluster, rooms, webhooks = node.plane, node.cluster, node.rooms, node.events.webhooks
     sessions, administration = plane.sessions, plane.administration
     wide_names = plane.auth.settings.tree.doors.livekit
     node_api = NodeApi(lambda: node_report(node), lambda: node_view(node))
-    nodes, door_api, finished = node.other_nodes, node.door_api, node.finished_recordings
+    nodes, door_api, finished = node.signaling.other_nodes, node.signaling.door_api, node.recording.finished
     participants = ParticipantsApi(plane.moves, door_api.execute)
     bans = BansApi(administration, nodes)
     room_api = RoomsApi(sessions, administration, nodes)
-    recordings = RecordingsApi(
-        administration, plane.sessions.features.get(Recordings).controller, node.recorders.mixes.current
-    )
+    recordings = RecordingsApi(administration, node.recording.controller, node.recording.recorders.mixes.current)
     # Only other nodes, other protocols and the application may call these operations.
     internal_operations = (
-        *node.doors.operations,
-        *node.agents.operations,
+        *node.doors.adapters.operations,
+        *node.doors.agents.operations,
         *participants.internal_operations,
         recordings.egress_operation,
-        node.recorders.mixes.part_operation,
+        node.recording.recorders.mixes.part_operation,
         *finished.internal_operations,
         *finished.operations,
         *RoomStateApi(administration, nodes).operations,
@@ -70,9 +65,9 @@ def create_admin(node: NodeParts) -> NodeAdminService:
         room_api.send_operation,
         bans.count_operation,
     )
-    events = EventsApi(sessions.rooms, webhooks, nodes)
+    events = node.events.api
     refusals = RefusedJoinsApi(plane.refused_joins.recent, nodes)
-    relay = node.relay_doors.context
+    relay = node.doors.relay.context
     relay_clients = RelayClientsApi(relay.sockets, partial(describe_relay_client, relay), nodes)
     client_lists = (refusals.list_operation, relay_clients.list_operation)
     agents = AgentsApi(administration, sessions)
@@ -95,10 +90,10 @@ def create_admin(node: NodeParts) -> NodeAdminService:
         *room_api.operations, *participants.operations, *recordings.operations, *agents.operations, *internal_operations
     )
     if webhooks is None:
-        return NodeAdminService(None, handle_request, events, door_api)
-    machine = node.machine_drain
+        return NodeAdminService(None, handle_request, door_api)
+    machine = node.clients.machine_drain
     drain = DrainApi(
-        machine or node.drain, lambda: len(sessions.sessions), machine.wait_for_workers if machine else None
+        machine or node.clients.drain, lambda: len(sessions.sessions), machine.wait_for_workers if machine else None
     )
     table = [
         *room_api.operations,
@@ -116,5 +111,7 @@ def create_admin(node: NodeParts) -> NodeAdminService:
         table += ClusterApi(GossipClusterAdmin(cluster, statuses, majority)).operations
     elif cluster is not None:
         table += ClusterApi(NatsClusterAdmin(cluster, statuses, majority)).operations
-    api = AdminApi(table, room_api.notify_participants, nodes, wide_names=wide_names)
-    return NodeAdminService(api, handle_request, events, door_api)
+    api = AdminApi(
+        table, room_api.notify_participants, nodes, wide_names=wide_names, why_unavailable=door_api.why_unavailable
+    )
+    return NodeAdminService(api, handle_request, door_api)

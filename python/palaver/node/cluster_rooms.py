@@ -28,7 +28,7 @@ from palaver.core import events
 from palaver.errors import SettingsError
 from palaver.gateway import ClientGateway
 from palaver.node.membership import InterNodeLinks, Membership, host_of, links_of, machines_of
-from palaver.node.worker_handoff import WorkerHandoff
+from palaver.node.worker_handoff import SharedDrain, WorkerHandoff
 from palaver.observe.load import Load
 from palaver.settings import LiveSettings, Settings
 from palaver.settings.addresses import url_host
@@ -85,8 +85,10 @@ class RoomRouterDriver:
         engine: EngineFactory,
         worker_handoff: WorkerHandoff | None,
         settings: Settings,
-        worker: Worker | None = None,
+        worker: Worker | None,
+        app: tuple[str, ...],
     ) -> None:
+        """`app` is the value for `NodeStatus.app`."""
         self.forwarding = DeferredRoomRouter()
         self.media_nodes: dict[str, MediaNode] = {}
         """Reachable media nodes by node id, which the router updates."""
@@ -99,8 +101,7 @@ class RoomRouterDriver:
         self._weight = settings.cluster.weight
         self._location = settings.node.region, settings.cluster.zone
         self._has_worker_replicas = self._replicates_to_siblings = settings.gateway.worker_replicas
-        self.app: tuple[str, ...] = ()
-        """Value for `NodeStatus.app`, which must be set before `start`."""
+        self._app = app
         self._is_draining = False
         self._load = Load()
         self._cluster: Membership
@@ -108,15 +109,27 @@ class RoomRouterDriver:
         """Whether the node has joined the cluster or found itself alone. Before that, its list of members may be incomplete."""
 
     def start(
-        self, cluster: Membership, plane: SignalingPlane, gateway: ClientGateway, handler: RequestHandler, voter: Voter
+        self,
+        *,
+        cluster: Membership,
+        plane: SignalingPlane,
+        gateway: ClientGateway,
+        handler: RequestHandler,
+        voter: Voter,
+        drain: SharedDrain | None,
+        on_link_change: Callable[[], None],
+        on_status_change: Callable[[], None],
     ) -> None:
-        """Create the router and open the links. `cluster` must be running. `handler` answers other nodes' admin requests."""
+        """Create the router and open the links. `cluster` must be running. `handler` answers other nodes' admin requests.
+
+        `drain` is the drain of all workers of the machine. RoomRouter describes the two callbacks.
+        """
         self._cluster = cluster
         self.links = links_of(cluster)
         if self._worker_handoff is not None:
             if isinstance(self.links, ClusterLinks):
                 self._worker_handoff.share_memory(self.links)
-            self._worker_handoff.start(self.links.me, gateway, plane.messages)
+            self._worker_handoff.start(self.links.me, gateway, plane.messages, drain)
         router = RoomRouter(
             plane=plane,
             links=self.links,
@@ -140,16 +153,17 @@ class RoomRouterDriver:
             name=cluster.name,
             voter=voter,
             names=self.names,
+            tickets=self.links.tickets,
+            on_link_change=on_link_change,
+            on_status_change=on_status_change,
+            on_members=(lambda members: None) if self._worker_handoff is None else self._worker_handoff.set_members,
         )
-        router.links.tickets = self.links.tickets
         router.roster.set_location(*self._location)
         self._announce_app(router.roster)
         self.forwarding.start(router, plane.messages)
-        gateway.table.may_read, gateway.table.may_write = router.native_may_read, router.may_write
-        gateway.expects_resumes = router.roster.expects_resumes
+        gateway.follow_router(router.native_may_read, router.may_write, router.roster.expects_resumes)
         if self._worker_handoff is not None:
-            gateway.intake.find_inbox = partial(self._worker_handoff.find_inbox, self._likely_owner)
-            router.on_members = self._worker_handoff.set_members
+            gateway.intake.steer_to(partial(self._worker_handoff.find_inbox, self._likely_owner))
             self._worker_handoff.set_members(router.roster.members)
             gateway.divert_while_draining(partial(self._worker_handoff.divert, lambda: router.roster.eligible))
         self.announce_capacity()
@@ -167,12 +181,13 @@ class RoomRouterDriver:
         file = Path(directory, APP_FILE) if directory and not (self._worker and self._worker.invitation) else None
         was_required = False
         if file is not None:
-            roster.on_app_required = lambda: on_disk(file, file.touch)
             with DiskAccess(file):
                 if rule == "none":
                     file.unlink(missing_ok=True)
                 was_required = file.exists()
-        roster.set_app(self.app, rule, was_required=was_required)
+        roster.set_app(
+            self._app, rule, was_required=was_required, on_required=lambda: file and on_disk(file, file.touch)
+        )
 
     @property
     def has_started(self) -> bool:
@@ -240,8 +255,9 @@ class RoomRouterDriver:
         self._replicates_to_siblings = not with_siblings if draining else self._has_worker_replicas
         self.announce_capacity()
 
-    def set_load(self, load: Load) -> None:
-        """Announce this node's load if it has changed."""
+    def tick(self, load: Load) -> None:
+        """Tick the router, and announce this node's load if it has changed."""
+        self.router.tick()
         if load != self._load:
             self._load = load
             self.announce_capacity()

@@ -15,29 +15,16 @@ from palaver.settings import LiveSettings
 log = logging.getLogger(__name__)
 
 
-class NodeDrain:
-    def __init__(
-        self,
-        settings: LiveSettings,
-        sessions: SessionManager,
-        gateway: ClientGateway,
-        rooms: RoomRouterDriver | None,
-        spawn: Callable[[Coroutine[Any, Any, object]], object],
-    ) -> None:
+class DrainState:
+    """Whether a node drains, for the components that NodeDrain itself is built on."""
+
+    def __init__(self) -> None:
         self.is_on = False
         """Whether the node refuses new clients because of a drain. Remains true after the drain until `undrain`."""
-        self.end_allocations: Callable[[], None] = lambda: None
-        """Function that ends the allocations of this node's TURN server."""
-        self._settings = settings
-        self._sessions = sessions
-        self._gateway = gateway
-        self._rooms = rooms
-        self._spawn = spawn
-        self._drain_task: asyncio.Task[None] | None = None
-        self.is_stopping = False
-        """Whether the drain precedes a shutdown, and cannot be cancelled."""
-        self._with_siblings = False
         self._failing_until = 0.0
+
+    def switch(self, is_on: bool) -> None:
+        self.is_on = is_on
 
     @property
     def fails_health_checks(self) -> bool:
@@ -47,6 +34,37 @@ class NodeDrain:
     def fail_health_checks_for(self, seconds: float) -> None:
         """Fail the health checks of load balancers for some time, to simulate a drain for the request `chaosInject`."""
         self._failing_until = time.monotonic() + seconds
+
+
+class NodeDrain:
+    """Control of a node's drain. `end_allocations` ends the allocations of the node's TURN server."""
+
+    def __init__(
+        self,
+        *,
+        state: DrainState,
+        settings: LiveSettings,
+        sessions: SessionManager,
+        gateway: ClientGateway,
+        rooms: RoomRouterDriver | None,
+        end_allocations: Callable[[], None],
+        spawn: Callable[[Coroutine[Any, Any, object]], object],
+    ) -> None:
+        self._state = state
+        self._settings = settings
+        self._sessions = sessions
+        self._gateway = gateway
+        self._rooms = rooms
+        self._end_allocations = end_allocations
+        self._spawn = spawn
+        self._drain_task: asyncio.Task[None] | None = None
+        self.is_stopping = False
+        """Whether the drain precedes a shutdown, and cannot be cancelled."""
+        self._with_siblings = False
+
+    @property
+    def is_on(self) -> bool:
+        return self._state.is_on
 
     async def drain(self, seconds: float | None = None) -> bool:
         """Disconnect all clients, spread over `seconds` (gateway.drain_seconds). Return False if another call interrupts."""
@@ -86,7 +104,7 @@ class NodeDrain:
             seconds /= 2
         await self._gateway.drain(seconds)
         # Only now have all clients received the TURN servers of another node, which their ICE restarts need.
-        self.end_allocations()
+        self._end_allocations()
 
     def undrain(self) -> None:
         """Abort the drain and accept clients again. Raises ProtocolError wrong_state during a shutdown."""
@@ -100,7 +118,7 @@ class NodeDrain:
 
     def close(self) -> None:
         """Refuse new clients and cancel a running drain, because the node closes."""
-        self.is_on = True
+        self._state.switch(True)
         self._cancel()
 
     def _cancel(self) -> None:
@@ -110,7 +128,7 @@ class NodeDrain:
             self._drain_task = None
 
     def _set_draining(self, is_on: bool) -> None:
-        self.is_on = is_on
+        self._state.switch(is_on)
         self._sessions.capacity.is_draining = is_on
         self._gateway.set_draining(is_on)
         if self._rooms is not None:

@@ -4,14 +4,14 @@ import asyncio
 import importlib
 import logging
 import math
-from typing import TYPE_CHECKING, Final, Literal, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 from palaver.base.version import debug_build_warning
 from palaver.errors import StartError
 from palaver.protocol.errors import ProtocolError
 
-if TYPE_CHECKING:
-    from palaver.media import EmbeddedMediaNode
+if TYPE_CHECKING:  # commands import this module without a node
+    from palaver.node.media_host import MediaHost
 
 log = logging.getLogger(__name__)
 
@@ -36,23 +36,14 @@ class EngineBuild(Protocol):
         """Return the state of the build, or None once the engine exists."""
 
 
-class EngineHost(Protocol):
-    """Node whose media engine can be replaced."""
-
-    media: EmbeddedMediaNode | None
-
-    def replace_engine(self, engine: Literal["native"]) -> None:
-        """Start another engine as `media`, or raise StartError. The caller must close the previous engine."""
-
-
 class EngineSwitch:
     """Service that replaces aiortc by the native engine when a build has produced the engine. `run` must run in a task.
 
     Rooms handle the switch as the loss of their media node: the clients negotiate new connections and keep their sessions.
     """
 
-    def __init__(self, node: EngineHost, build: EngineBuild | None) -> None:
-        self._node = node
+    def __init__(self, host: MediaHost, build: EngineBuild | None) -> None:
+        self._host = host
         self._build = build
         self._start_error = ""
         """Reason why the engine could not start after its build."""
@@ -76,11 +67,11 @@ class EngineSwitch:
         await self._switch()
 
     async def _switch(self) -> None:
-        node, previous = self._node, self._node.media
+        previous = self._host.engine
         assert previous is not None, "only a node with a media engine waits for a build"
         importlib.invalidate_caches()  # Python has cached the directory listing without the engine
         try:
-            node.replace_engine("native")
+            self._host.replace_engine("native")
         except StartError as error:
             self._start_error = str(error)
             log.error("the native media engine %s", self.explain()[0])

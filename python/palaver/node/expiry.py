@@ -13,6 +13,7 @@ from palaver.base.storage.disk_threads import PolledFile
 from palaver.settings.tls import certificate_expiry
 
 if TYPE_CHECKING:
+    from palaver.http import SidePortHttpServer
     from palaver.node.parts import NodeParts
 
 WARNING_SECONDS: Final = 14 * 86_400
@@ -45,11 +46,11 @@ def warning_seconds_for(certificate: bytes) -> float:
     return min(WARNING_SECONDS, (first.not_valid_after_utc - first.not_valid_before_utc).total_seconds() / 4)
 
 
-def find_expiries(node: NodeParts) -> Iterator[tuple[str, CredentialExpiry]]:
+def find_expiries(node: NodeParts, side_port: SidePortHttpServer) -> Iterator[tuple[str, CredentialExpiry]]:
     """Yield (setting name, expiry) for certificates and credentials. The loaded certificates count, not their current files."""
     settings = node.live.tree
     source = "acme.domain" if settings.acme.domain else "gateway.tls_certificate"
-    in_use = {source: node.gateway.certificate, "http.tls_certificate": node.side_port.certificate}
+    in_use = {source: node.gateway.certificate, "http.tls_certificate": side_port.certificate}
     for setting, certificate in in_use.items():
         if certificate and (timestamp := certificate_expiry(certificate)) is not None:
             yield setting, CredentialExpiry(timestamp, warning_seconds=warning_seconds_for(certificate.encode()))

@@ -111,14 +111,19 @@ def _start_of(key: IssueKey, starts: dict[IssueKey, float], now: float) -> float
 class HealthReport:
     """Health issues of a node with their start times. Both `current_issues` and `log_issues` check for new issues."""
 
-    def __init__(
-        self, find_issues: Callable[[], Iterable[HealthIssue]], wall_clock: Callable[[], float] = time.time
-    ) -> None:
+    def __init__(self, wall_clock: Callable[[], float] = time.time) -> None:
         self.wall_clock = wall_clock
-        self._find_issues = find_issues
+        self._checks: list[Callable[[], Iterable[HealthIssue]]] = []
         self._since: dict[IssueKey, float] = {}
         self._logged: dict[IssueKey, tuple[float, str]] = {}
         """Time and text of the last log entry for each health issue, so that a lasting issue is logged once a day."""
+
+    def watch(self, check: Callable[[], Iterable[HealthIssue]]) -> None:
+        """Include the issues that a function finds in all reports."""
+        self._checks.append(check)
+
+    def _find_issues(self) -> Iterable[HealthIssue]:
+        return (issue for check in self._checks for issue in check())
 
     async def run(self) -> None:
         """Log new and resolved issues until cancelled."""

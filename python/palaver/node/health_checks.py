@@ -21,7 +21,9 @@ from palaver.webhooks.callbacks import EVENT_CALLBACK
 
 if TYPE_CHECKING:
     from palaver.core.events import Member
+    from palaver.http import SidePortHttpServer
     from palaver.node.parts import NodeParts
+    from palaver.node.reload import SettingsReloader
     from palaver.recording.mixes import CurrentProblem
     from palaver.recording.upload import UploadResult
 
@@ -42,7 +44,7 @@ RESOURCE_ADVICE: Final[dict[Resource, tuple[str, str]]] = {
 """Name of each resource in a health issue, and the advice for a node that runs out of the resource."""
 
 
-def find_issues(node: NodeParts) -> Iterator[HealthIssue]:
+def find_issues(node: NodeParts, side_port: SidePortHttpServer, reloader: SettingsReloader) -> Iterator[HealthIssue]:
     """Yield all health issues, first those that keep clients away."""
     yield from check_gate(node)
     yield from check_readiness(node)
@@ -50,10 +52,10 @@ def find_issues(node: NodeParts) -> Iterator[HealthIssue]:
     yield from check_load(node)
     yield from check_state_directory(node)
     yield from check_records(node)
-    yield from check_settings(node)
-    yield from node.ports.issues()
+    yield from check_settings(node, reloader)
+    yield from node.runtime.ports.issues()
     yield from check_acme(node)
-    yield from check_expiries(node)
+    yield from check_expiries(node, side_port)
     yield from check_cluster(node)
     yield from check_app(node)
     yield from check_media(node)
@@ -67,7 +69,12 @@ def find_issues(node: NodeParts) -> Iterator[HealthIssue]:
 
 
 def check_gate(node: NodeParts) -> Iterator[HealthIssue]:
-    if node.gate is None or node.cluster is None or node.rooms is None or (closure := node.gate.closure()) is None:
+    if (
+        node.signaling.gate is None
+        or node.cluster is None
+        or node.rooms is None
+        or (closure := node.signaling.gate.closure()) is None
+    ):
         return
     cluster = node.live.tree.cluster
     if closure.kind == "displaced":
@@ -114,18 +121,18 @@ def _displacement_advice(replacement: TwinReplacement, *, has_started: bool) -> 
 
 
 def check_readiness(node: NodeParts) -> Iterator[HealthIssue]:
-    if node.drain.fails_health_checks:
+    if node.runtime.drain_state.fails_health_checks:
         advice = "stop the node, or end the drain (POST /v1/undrain)"
         yield HealthIssue("draining", "the node is draining", advice)
     if node.gateway.paused:
         advice = "raise the hard limit (LimitNOFILE, ulimit -Hn) and restart the node, or add nodes"
         yield HealthIssue("descriptors", "the node is out of file descriptors", advice)
-    if (hang := node.disks.find_state_hang()) is not None:
+    if (hang := node.storage.disks.find_state_hang()) is not None:
         yield HealthIssue(
             "disk", f"nothing can be stored: {hang.strerror}", f"check the disk of {hang.filename}", "hang"
         )
-    journal_problem = None if node.webhooks is None else node.webhooks.why_not_ready()
-    ledger_problem = None if node.ledger_writer is None else node.ledger_writer.why_not_ready()
+    journal_problem = None if node.events.webhooks is None else node.events.webhooks.why_not_ready()
+    ledger_problem = None if node.storage.ledger_writer is None else node.storage.ledger_writer.why_not_ready()
     for subject, problem in (("rulings", ledger_problem), ("events", journal_problem)):
         if problem is not None:
             advice = (
@@ -135,18 +142,18 @@ def check_readiness(node: NodeParts) -> Iterator[HealthIssue]:
 
 
 def check_load(node: NodeParts) -> Iterator[HealthIssue]:
-    if node.overload.causes:
-        yield HealthIssue("overload", node.overload.summary, node.overload.advice)
-    if node.lag.seconds > BUSY_SECONDS:
+    if node.runtime.overload.causes:
+        yield HealthIssue("overload", node.runtime.overload.summary, node.runtime.overload.advice)
+    if node.runtime.lag.seconds > BUSY_SECONDS:
         advice = "add nodes, or workers (gateway.workers) if the machine has idle cores"
         yield HealthIssue("busy", "the node uses its processor core completely", advice)
-    if (load := node.load.current).is_full:
+    if (load := node.runtime.load.current).is_full:
         name, advice = RESOURCE_ADVICE[load.resource]
         yield HealthIssue("full", f"the node is near the limit of its {name}", advice, may_wait=True)
 
 
 def check_state_directory(node: NodeParts) -> Iterator[HealthIssue]:
-    if node.lock is not None and node.lock.is_deleted:
+    if node.storage.lock is not None and node.storage.lock.is_deleted:
         advice = (
             f"stop the node and restore {node.live.tree.node.state_dir} from a backup; otherwise the next start has lost "
             "its bans, invitations, identity and generated secrets"
@@ -161,17 +168,17 @@ def check_records(node: NodeParts) -> Iterator[HealthIssue]:
             yield HealthIssue("records", summary, f"{kind.remedy}; {kind.risk}", subject=name, may_wait=True)
 
 
-def check_settings(node: NodeParts) -> Iterator[HealthIssue]:
-    if node.reloader.problem:
-        advice = f"correct the settings before the node has to restart ({node.reloader.problem})"
+def check_settings(node: NodeParts, reloader: SettingsReloader) -> Iterator[HealthIssue]:
+    if reloader.problem:
+        advice = f"correct the settings before the node has to restart ({reloader.problem})"
         yield HealthIssue("settings", "the settings cannot be reloaded", advice)
-    for source, failure in node.key_sets.read_failures.items():
+    for source, failure in node.signaling.key_sets.read_failures.items():
         advice = (
             "make the source reachable from this machine, or correct auth.jwks; until then, tokens with new keys are "
             f"refused ({failure})"
         )
         yield HealthIssue("keys", f"the key set {redacted_source(source)} cannot be read", advice, subject=source)
-    for warning in node.key_sets.unusable:
+    for warning in node.signaling.key_sets.unusable:
         summary, _, subject = warning.partition(": ")
         yield HealthIssue(
             "keys", summary, f"have the issuer publish another key, or correct auth.jwks ({subject})", subject
@@ -186,9 +193,13 @@ def check_settings(node: NodeParts) -> Iterator[HealthIssue]:
 
 def check_acme(node: NodeParts) -> Iterator[HealthIssue]:
     """Yield a missing or unrenewed certificate. The node stays ready, because a load balancer must pass the challenge on."""
-    if node.certificates is None:
+    if node.clients.certificates is None:
         return
-    domain, problem, now = node.certificates.domain, node.certificates.problem, node.certificates.wall_clock()
+    domain, problem, now = (
+        node.clients.certificates.domain,
+        node.clients.certificates.problem,
+        node.clients.certificates.wall_clock(),
+    )
     end = certificate_expiry(node.gateway.certificate) if node.gateway.certificate else None
     if end is None or end <= now:
         summary = f"the gateway has no {'' if end is None else 'valid '}certificate for {domain}"
@@ -198,9 +209,9 @@ def check_acme(node: NodeParts) -> Iterator[HealthIssue]:
         yield HealthIssue("certificate", summary, problem, subject="acme.domain", may_wait=True)
 
 
-def check_expiries(node: NodeParts) -> Iterator[HealthIssue]:
+def check_expiries(node: NodeParts, side_port: SidePortHttpServer) -> Iterator[HealthIssue]:
     now = time.time()
-    for setting, expiry in find_expiries(node):
+    for setting, expiry in find_expiries(node, side_port):
         # The authority may advise a later renewal than usual. `check_acme` reports a failed renewal.
         if setting != "acme.domain" and expiry.timestamp - now < expiry.warning_seconds:
             verb = "expires" if expiry.timestamp > now else "expired"
@@ -241,7 +252,9 @@ def check_cluster(node: NodeParts) -> Iterator[HealthIssue]:
     alive = [member for member in others if member.status == "alive"]
     for other in alive:
         if other.name == cluster.name:
-            advice = f"change node.name on one of them ({other.node_id}, at {other.address or 'an unknown address'})"
+            advice = (
+                f"change node.runtime.name on one of them ({other.node_id}, at {other.address or 'an unknown address'})"
+            )
             summary = f"another member has the same name, {cluster.name}"
             yield HealthIssue("name", summary, advice, subject=other.node_id, may_wait=True)
     if unreachable := [member for member in others if member.status == "unreachable"]:
@@ -295,20 +308,20 @@ def check_app(node: NodeParts) -> Iterator[HealthIssue]:
 
 
 def check_media(node: NodeParts) -> Iterator[HealthIssue]:
-    if node.media is None:
+    if node.media.engine is None:
         return
-    if node.engine_switch.is_pending:
+    if node.media.engine_switch.is_pending:
         summary = "media use aiortc, which only supports a handful of participants"
-        advice = f"the native media engine {node.engine_switch.explain()[0]}"
+        advice = f"the native media engine {node.media.engine_switch.explain()[0]}"
         yield HealthIssue("media", summary, advice, subject=summary, may_wait=True)
-    for issue in node.media.issues():
+    for issue in node.media.engine.issues():
         yield HealthIssue("media", issue.what, issue.cure, subject=issue.what, may_wait=True)
 
 
 def check_connections(node: NodeParts) -> Iterator[HealthIssue]:
     settings, now = node.live.tree, time.monotonic()
-    if node.media is not None:
-        yield from check_sfu_connections(node.media, settings, now)
+    if node.media.engine is not None:
+        yield from check_sfu_connections(node.media.engine, settings, now)
     yield from check_peer_connections(node.plane.peer_outcomes, settings, now)
 
 
@@ -327,7 +340,7 @@ def check_pipes(node: NodeParts) -> Iterator[HealthIssue]:
 
 
 def check_join_authorizer(node: NodeParts) -> Iterator[HealthIssue]:
-    authorizer = node.join_authorizer
+    authorizer = node.signaling.join_authorizer
     if reason := authorizer.failure:
         admits = node.live.auth.ask_away == "admit"
         admitted = "all" if admits else "no"
@@ -339,12 +352,12 @@ def check_join_authorizer(node: NodeParts) -> Iterator[HealthIssue]:
 
 
 def check_event_delivery(node: NodeParts) -> Iterator[HealthIssue]:
-    if node.webhooks is None:
+    if node.events.webhooks is None:
         return
-    if reason := node.webhooks.nats_waiting_reason:
+    if reason := node.events.webhooks.nats_waiting_reason:
         advice = f"check that a server of events.nats runs, and that its stream has free space ({reason})"
         yield HealthIssue("nats", "events are waiting for NATS", advice)
-    for receiver, status in node.webhooks.receiver_statuses().items():
+    for receiver, status in node.events.webhooks.receiver_statuses().items():
         if status.seconds > WAITING_SECONDS:
             goal = "the callback returns" if receiver == EVENT_CALLBACK else "the receiver runs and answers with 2xx"
             advice = f"make sure that {goal} within webhooks.timeout_seconds ({status.failure or 'no answer yet'})"
@@ -358,27 +371,27 @@ def check_refusals(node: NodeParts) -> Iterator[HealthIssue]:
 
 
 def check_recording(node: NodeParts) -> Iterator[HealthIssue]:
-    if problem := node.recorders.storage_problem:
+    if problem := node.recording.recorders.storage_problem:
         advice = (
             "free some disk space, or set recording.folder to another writable directory; under systemd, a folder "
             "outside the state directory needs ReadWritePaths="
         )
         yield HealthIssue("recording", f"calls cannot be recorded, because {problem}", advice, may_wait=True)
-    if reason := node.recorders.recent_refusal:
+    if reason := node.recording.recorders.recent_refusal:
         summary, advice = f"recordings are refused, because {reason}", "add nodes, cores or memory"
         yield HealthIssue("recording", summary, advice, subject="capacity", may_wait=True)
-    if cause := node.recorders.start_failure:
+    if cause := node.recording.recorders.start_failure:
         summary = "calls cannot be recorded, because a recorder cannot be started"
         advice = f"check the installation, and the limits and system call filter of the service or container ({cause})"
         yield HealthIssue("recording", summary, advice, subject="start", may_wait=True)
-    kept, free = node.recorders.mixes.disk_use
+    kept, free = node.recording.recorders.mixes.disk_use
     if kept > free:
         advice = (
             f"they take {kept // 1_000_000} MB, and {free // 1_000_000} MB are free: upload them and set "
             "recording.retention_seconds, or delete them with DELETE /v1/recordings/{id}"
         )
         yield HealthIssue("recording", "files of finished recordings pile up", advice, subject="files", may_wait=True)
-    mixes = node.recorders.mixes
+    mixes = node.recording.recorders.mixes
     yield from recording_issues(mixes.problems(), mixes.uploads.configured_failure)
 
 
@@ -413,6 +426,6 @@ def recording_issues(
 
 
 def check_tracing(node: NodeParts) -> Iterator[HealthIssue]:
-    if node.spans is not None and node.spans.is_failing:
-        advice = f"start the collector, or correct tracing.endpoint{node.spans.failure_note}"
+    if node.signaling.spans is not None and node.signaling.spans.is_failing:
+        advice = f"start the collector, or correct tracing.endpoint{node.signaling.spans.failure_note}"
         yield HealthIssue("tracing", "the OpenTelemetry collector does not accept spans", advice, may_wait=True)

@@ -150,7 +150,7 @@ class LoadSampler:
         self._stalled_seconds = 0.0
         self._totals = self._read_totals()
         self._media_causes: list[ReportedCause] = []
-        self._workers = 1 if node.worker is None else max(1, len(node.worker.side_ports))
+        self._workers = 1 if node.runtime.worker is None else max(1, len(node.runtime.worker.side_ports))
         self._memory = MemoryGauge(workers=self._workers)
         self._cpu = 0.0
         """Moving average of `cpu_share`."""
@@ -165,26 +165,28 @@ class LoadSampler:
         pressure = self._pressure(elapsed - planned)
         node.plane.update_pressure(pressure)
         if pressure.is_saturated or node.plane.is_behind or node.plane.admission.overload or node.plane.admission.joins:
-            node.pacer.hurry()
-        node.load.record_overload(bool(node.plane.admission.overload), elapsed)
+            node.runtime.pacer.hurry()
+        node.runtime.load.record_overload(bool(node.plane.admission.overload), elapsed)
         if node.rooms is not None:
             node.rooms.router.roster.set_status(
                 delays_resumes=node.plane.delays_resumes, is_media_overloaded=self._totals.is_media_overloaded
             )
-        node.load.record_counts(
+        node.runtime.load.record_counts(
             {
                 "sessions": len(sessions.sessions) / sessions.settings.limits.sessions,
                 "rooms": len(sessions.rooms) / sessions.settings.limits.rooms,
                 "connections": len(gateway.table.sockets) / gateway.settings.max_connections,
             }
         )
-        is_low = is_idle and node.load.current.percent < LOW_LOAD_PERCENT
+        is_low = is_idle and node.runtime.load.current.percent < LOW_LOAD_PERCENT
         if time.monotonic() - self._totals.wall >= (IDLE_SAMPLE_SECONDS if is_low else SAMPLE_SECONDS):
             before, self._totals = self._totals, self._read_totals()
             shares = used_shares(before, self._totals, usable_cores(), node.live.media.max_bits_per_second)
-            node.load.record_rates(shares, self._totals.wall - before.wall)
-            occupants = len(sessions.sessions) + (0 if node.media is None else node.media.transport_count)
-            node.load.record_counts({"memory": self._memory.read(occupants, self._totals.children.memory_bytes)})
+            node.runtime.load.record_rates(shares, self._totals.wall - before.wall)
+            occupants = len(sessions.sessions) + (0 if node.media.engine is None else node.media.engine.transport_count)
+            node.runtime.load.record_counts(
+                {"memory": self._memory.read(occupants, self._totals.children.memory_bytes)}
+            )
             cpu = cpu_share(before, self._totals, usable_cores(), self._workers)
             self._cpu = update_average(self._cpu, cpu, self._totals.wall - before.wall)
             self._update_recording_capacity()
@@ -194,10 +196,10 @@ class LoadSampler:
     def _update_recording_capacity(self) -> None:
         node = self._node
         if node.live.recording.folder:
-            node.recorders.usage = NodeUsage(
+            node.recording.recorders.usage = NodeUsage(
                 cores=_cores_within_quotas(self._totals, usable_cores()) / self._workers,
                 cpu=self._cpu,
-                busiest_thread=max(node.load.shares["event_loop"], node.load.shares["media_thread"]),
+                busiest_thread=max(node.runtime.load.shares["event_loop"], node.runtime.load.shares["media_thread"]),
                 is_overloaded=bool(node.plane.admission.overload),
                 memory=self._memory.usages,
                 available_bytes=available_bytes(),
@@ -205,7 +207,7 @@ class LoadSampler:
 
     def _report_overload(self, elapsed: float) -> None:
         admission = self._node.plane.admission
-        self._node.overload.record(
+        self._node.runtime.overload.record(
             time.monotonic(),
             elapsed,
             [*admission.overload, *self._media_causes],
@@ -225,12 +227,12 @@ class LoadSampler:
             delay=delay,
             has_waiting_connections=node.gateway.take_backlog(),
             is_media_overloaded=self._totals.is_media_overloaded,
-            memory=node.load.shares["memory"],
+            memory=node.runtime.load.shares["memory"],
         )
 
     def _read_totals(self) -> Totals:
-        media = {} if self._node.media is None else self._node.media.stats()
-        turn = self._node.turn.stats
+        media = {} if self._node.media.engine is None else self._node.media.engine.stats()
+        turn = self._node.clients.turn.stats
         return Totals(
             wall=time.monotonic(),
             loop_runnable=thread_runnable_seconds(),

@@ -31,6 +31,7 @@ from palaver.signaling.router import NATIVE_METHODS
 
 if TYPE_CHECKING:
     from palaver.core._native import TurnStats
+    from palaver.http import SidePortHttpServer
     from palaver.media import EmbeddedMediaNode
     from palaver.node.parts import NodeParts
 
@@ -73,30 +74,36 @@ def metric_sources(node: NodeParts) -> dict[str, MetricSource]:
         "gateway": lambda: gateway_metrics(node.gateway),
         "signaling": lambda: signaling_metrics(node.plane),
         "anonymous": lambda: anonymous_metrics(node.plane),
-        "relay": lambda: relay_metrics(node.relay_doors.context),
+        "relay": lambda: relay_metrics(node.doors.relay.context),
         "records": lambda: record_metrics(node.plane),
-        "media": lambda: media_metrics(node.media),
+        "media": lambda: media_metrics(node.media.engine),
         "connections": lambda: [connection_outcomes(node), *counters("media", {"moves": (reachability.moves, moves)})],
-        "http": lambda: node.side_port.metrics(),  # the side port is created after its sources
-        "agents": lambda: agent_metrics(node.agents),
-        "node": lambda: [*node_metrics(node.lag, node.drain.is_on), build_info()],
-        "load": lambda: load_metrics(node.load, node.live.tree),
-        "overload": lambda: overload_metrics(node.overload, node.plane),
-        "attention": lambda: [*node.health.metrics(), certificate_expiries(node)],
+        "agents": lambda: agent_metrics(node.doors.agents),
+        "node": lambda: [*node_metrics(node.runtime.lag, node.runtime.drain_state.is_on), build_info()],
+        "load": lambda: load_metrics(node.runtime.load, node.live.tree),
+        "overload": lambda: overload_metrics(node.runtime.overload, node.plane),
     }
     if node.live.turn.enabled:
-        sources["turn"] = lambda: turn_metrics(node.turn.stats)
-    if node.spans is not None:
-        sources["tracing"] = node.spans.metrics
+        sources["turn"] = lambda: turn_metrics(node.clients.turn.stats)
+    if node.signaling.spans is not None:
+        sources["tracing"] = node.signaling.spans.metrics
     if isinstance(cluster, ClusterMember):
         sources["cluster"] = lambda: cluster_metrics(cluster)
     elif cluster is not None:
         sources["cluster"] = lambda: nats_metrics(cluster)
     if rooms is not None:
         sources["rooms"] = lambda: room_metrics(rooms)
-    if node.webhooks is not None:
-        sources["webhooks"] = node.webhooks.metrics
+    if node.events.webhooks is not None:
+        sources["webhooks"] = node.events.webhooks.metrics
     return sources
+
+
+def side_port_sources(node: NodeParts, side_port: SidePortHttpServer) -> dict[str, MetricSource]:
+    """Return the further sources that read the side port, which is created from those of `metric_sources`."""
+    return {
+        "http": side_port.metrics,
+        "attention": lambda: [*node.runtime.health.metrics(), certificate_expiries(node, side_port)],
+    }
 
 
 def gateway_metrics(gateway: ClientGateway) -> list[Metric]:
@@ -429,7 +436,9 @@ def media_metrics(media: EmbeddedMediaNode | None) -> list[Metric]:
 
 
 def connection_outcomes(node: NodeParts) -> Metric:
-    counts = node.plane.peer_outcomes.counts + (Counter() if node.media is None else node.media.outcomes.counts)
+    counts = node.plane.peer_outcomes.counts + (
+        Counter() if node.media.engine is None else node.media.engine.outcomes.counts
+    )
     # Zeros, because alerts cannot detect the increase of a missing time series.
     samples: dict[tuple[str, ...], float] = {
         (outcome, path): counts[outcome, path]
@@ -531,8 +540,10 @@ def build_info() -> Metric:
     return Metric("build_info", "gauge", help, {labels: 1.0}, ("version", "build", "python"))
 
 
-def certificate_expiries(node: NodeParts) -> Metric:
-    samples: dict[tuple[str, ...], float] = {(setting,): expiry.timestamp for setting, expiry in find_expiries(node)}
+def certificate_expiries(node: NodeParts, side_port: SidePortHttpServer) -> Metric:
+    samples: dict[tuple[str, ...], float] = {
+        (setting,): expiry.timestamp for setting, expiry in find_expiries(node, side_port)
+    }
     help = "Expiry of a certificate or ticket of the node, in seconds since the Unix epoch."
     return Metric("certificate_end_timestamp_seconds", "gauge", help, samples, ("setting",))
 

@@ -48,6 +48,13 @@ class PortRetries:
             return False
         return True
 
+    async def open_or_give_up(self, group: str, attempt: Attempt) -> None:
+        """Run `attempt` like `open`, in a node that already serves, so that any other failure is only reported."""
+        try:
+            await self.open(group, attempt)
+        except StartError as error:
+            self._give_up(group, error)
+
     async def listen(
         self, group: str, host: str, port: int, on_late: Callable[[list[socket.socket]], None]
     ) -> list[socket.socket]:
@@ -84,7 +91,7 @@ class PortRetries:
     def retry(self, group: str, attempt: Attempt) -> None:
         self._tasks.start(self._repeat(group, attempt), f"retry of {group}.port")
 
-    def give_up(self, group: str, error: StartError) -> None:
+    def _give_up(self, group: str, error: StartError) -> None:
         """Report a failure that waiting does not cure."""
         self.errors[group] = f"{error}; then reload the web server"
         log.error("the node runs without %s.port: %s", group, self.errors[group])
@@ -99,7 +106,7 @@ class PortRetries:
                 del self.errors[group]
             except StartError as error:
                 if not _is_taken(error):
-                    self.give_up(group, error)
+                    self._give_up(group, error)
                     return
                 backoff = min(2 * backoff, MAX_BACKOFF_SECONDS)
         log.warning("%s.port is open now", group)

@@ -9,7 +9,7 @@ import os
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import TYPE_CHECKING, Final
 
 from palaver.base.storage.disk_access import accesses_disk
 from palaver.base.storage.disk_threads import THREADS_PER_PATH, DiskThreads
@@ -23,15 +23,8 @@ from palaver.settings.sources import CREDENTIALS_VARIABLE, credentials
 from palaver.settings.workers import Worker, machine_directory
 
 if TYPE_CHECKING:
-    from palaver.gateway import ClientGateway
-    from palaver.gateway.certificates.manager import CertificateManager
-    from palaver.http import KeySets, SidePortHttpServer
-    from palaver.node.address_watcher import AddressWatcher
-    from palaver.node.health import HealthReport
-    from palaver.node.membership import Membership
-    from palaver.settings import LiveSettings
-    from palaver.signaling.plane import SignalingPlane
-    from palaver.webhooks.join_authorizer import JoinAuthorizer
+    from palaver.http import SidePortHttpServer
+    from palaver.node.parts import NodeParts
 
 log = logging.getLogger(__name__)
 
@@ -43,30 +36,14 @@ CHECK_SECONDS: Final = 20.0
 after a change."""
 
 
-class ReloadableParts(Protocol):
-    """Parts of a node that a reload affects."""
-
-    live: LiveSettings
-    worker: Worker | None
-    plane: SignalingPlane
-    gateway: ClientGateway
-    certificates: CertificateManager | None
-    side_port: SidePortHttpServer
-    key_sets: KeySets
-    join_authorizer: JoinAuthorizer
-    cluster: Membership | None
-    health: HealthReport
-    address_watcher: AddressWatcher
-
-
 class SettingsReloader:
     """Service that applies changed settings to a running node. `run` must run in a task; `reload` can be called at any time."""
 
-    def __init__(self, node: ReloadableParts, source: Callable[[], Settings] | None) -> None:
+    def __init__(self, node: NodeParts, side_port: SidePortHttpServer, source: Callable[[], Settings] | None) -> None:
         """`source` loads settings in a thread or raises SettingsError. The files of a `Source` are watched for changes."""
         self.problem = ""
         """Reason why the stored settings are unusable for a reload or the next start. Empty if they are valid."""
-        self._node = node
+        self._node, self._side_port = node, side_port
         self._source = source
         self._threads = DiskThreads(
             next(iter(source.files), "") if isinstance(source, Source) else "", THREADS_PER_PATH
@@ -115,7 +92,7 @@ class SettingsReloader:
             if new == self._rejected:
                 return False
             await self._prepare(reloaded(self._node.live.tree, new).settings)
-            self.problem = await self._threads.read(_next_start_problem, new, self._node.worker)
+            self.problem = await self._threads.read(_next_start_problem, new, self._node.runtime.worker)
         except (PalaverError, OSError) as error:  # a directory can be replaced while it is read
             self.problem = _in_one_line(error)
             return False
@@ -160,16 +137,16 @@ class SettingsReloader:
             configure_logs(settings.log)
         self._node.live.replace(settings)
         if settings.media.advertise != before.media.advertise:
-            self._node.address_watcher.announce()
-        if self._node.certificates is not None:
-            self._node.certificates.retry_now()
+            self._node.media.address_watcher.announce()
+        if self._node.clients.certificates is not None:
+            self._node.clients.certificates.retry_now()
         self._secret_files, self._files = secret_files, files
         self.problem, self._rejected, self._has_failed = "", None, False
-        await self._node.key_sets.configure(settings.auth)
+        await self._node.signaling.key_sets.configure(settings.auth)
         if await self._renew_ticket(new.cluster.invitation):
             need_restart = tuple(path for path in need_restart if path != "cluster.invitation")
         if settings.node.state_dir:
-            await self._renew_ticket(f"file:{machine_directory(settings, self._node.worker) / RENEWAL_FILE}")
+            await self._renew_ticket(f"file:{machine_directory(settings, self._node.runtime.worker) / RENEWAL_FILE}")
         log.info("settings reloaded", extra={"changed": changed})
         self.log_warnings()
         if need_restart:
@@ -178,7 +155,7 @@ class SettingsReloader:
 
     async def _renew_ticket(self, invitation: str) -> bool:
         """Take the ticket of an invitation if that ticket is newer. Return whether the invitation is usable."""
-        cluster, worker = self._node.cluster, self._node.worker
+        cluster, worker = self._node.cluster, self._node.runtime.worker
         if not invitation or cluster is None or cluster.keeper.credentials is None or (worker and worker.invitation):
             return False
         try:
@@ -192,8 +169,8 @@ class SettingsReloader:
 
     async def _prepare(self, settings: Settings) -> list[Callable[[], None]]:
         """Return functions that apply these settings and cannot fail. Raises PalaverError if the settings are invalid."""
-        self._node.join_authorizer.check(settings.auth)
-        await self._node.key_sets.check(settings.auth)
+        self._node.signaling.join_authorizer.check(settings.auth)
+        await self._node.signaling.key_sets.check(settings.auth)
         return [
             self._node.plane.prepare(settings),
             self._node.gateway.prepare(
@@ -201,14 +178,14 @@ class SettingsReloader:
                 token_in_query=settings.auth.token_in_query,
                 anonymous_origins=settings.anonymous.origins,
             ),
-            self._node.side_port.prepare(settings.http),
+            self._side_port.prepare(settings.http),
         ]
 
     def log_warnings(self) -> None:
         """Log warnings about the settings and all health issues."""
         for remark in remarks(self._node.live.tree):
             log.warning("settings: %s", remark)
-        self._node.health.log_issues(anew=True)
+        self._node.runtime.health.log_issues(anew=True)
 
 
 def _next_start_problem(settings: Settings, worker: Worker | None) -> str:

@@ -1,4 +1,4 @@
-"""Reports of a node for its operator, without secrets, and its load for the other nodes."""
+"""Reports of a node for its operator, without secrets."""
 
 import os
 import resource
@@ -11,7 +11,7 @@ from palaver.admin import HealthIssueView, NodeSetupReport, NodeView
 from palaver.admin.relay_clients import RelayClient
 from palaver.base.net.outgoing import public_proxy_variables
 from palaver.base.version import VERSION
-from palaver.cluster import ClusterMember, Vitals
+from palaver.cluster import ClusterMember
 from palaver.doors.relay.socket import RelayContext
 from palaver.node.health import HealthReport
 from palaver.node.page_config import gateway_url
@@ -28,12 +28,6 @@ OPERATOR: Final = "palaver-operator"
 """User identity of the TURN credentials that the admin API's node report contains."""
 
 
-def node_vitals(node: NodeParts) -> Vitals:
-    """Return the figures that gossip spreads about this node."""
-    load = round(1_000 * max(node.load.shares.values()))
-    return Vitals(load, len(node.plane.sessions.sessions), node.drain.is_on)
-
-
 def node_report(node: NodeParts) -> NodeSetupReport:
     """Return the report of a started node for `GET /v1/node`."""
     settings, gateway, cluster = node.live.tree, node.gateway, node.cluster
@@ -46,14 +40,14 @@ def node_report(node: NodeParts) -> NodeSetupReport:
         descriptors=resource.getrlimit(resource.RLIMIT_NOFILE)[0],
         settings=public_settings(settings),
         remarks=list(remarks(settings)),
-        not_ready=node.health.why_not_ready(),
+        not_ready=node.runtime.health.why_not_ready(),
         refused=gateway.table.refusal_log.recent_warnings(),
         ice_servers=ice_servers(settings.media, OPERATOR, time.time()),
-        turn_servers=node.turn.own_ice_servers(local_address(gateway.address).rpartition(":")[0], OPERATOR),
+        turn_servers=node.clients.turn.own_ice_servers(local_address(gateway.address).rpartition(":")[0], OPERATOR),
         away=_failing_services(node),
-        attention=_health_issues(node.health),
+        attention=_health_issues(node.runtime.health),
         proxies=public_proxy_variables(),
-        discovered_addresses=[] if node.media is None else [*node.media.discovered_addresses],
+        discovered_addresses=[] if node.media.engine is None else [*node.media.engine.discovered_addresses],
     )
 
 
@@ -66,11 +60,11 @@ def _health_issues(health: HealthReport) -> list[HealthIssueView]:
 def _failing_services(node: NodeParts) -> dict[str, str]:
     """Return the reasons why external services fail, by the setting that names the service."""
     reasons = {
-        "events.nats": node.webhooks and node.webhooks.nats_waiting_reason,
-        "auth.ask": node.live.auth.ask and node.join_authorizer.failure,
-        "webhooks.urls": node.webhooks and node.webhooks.failures,
-        "tracing.endpoint": f"the collector does not accept spans{node.spans.failure_note}"
-        if node.spans and node.spans.is_failing
+        "events.nats": node.events.webhooks and node.events.webhooks.nats_waiting_reason,
+        "auth.ask": node.live.auth.ask and node.signaling.join_authorizer.failure,
+        "webhooks.urls": node.events.webhooks and node.events.webhooks.failures,
+        "tracing.endpoint": f"the collector does not accept spans{node.signaling.spans.failure_note}"
+        if node.signaling.spans and node.signaling.spans.is_failing
         else "",
     }
     return {setting: reason for setting, reason in reasons.items() if reason}
@@ -78,28 +72,28 @@ def _failing_services(node: NodeParts) -> dict[str, str]:
 
 def node_view(node: NodeParts) -> NodeView:
     """Return this node's row in the list of all nodes."""
-    vitals, sessions = node_vitals(node), node.plane.sessions
+    vitals, sessions = node.signaling.vitals(), node.plane.sessions
     settings_remarks = [HealthIssueView("remark", remark) for remark in remarks(node.live.tree)]
     return NodeView(
-        id=node.name if node.cluster is None else node.cluster.node_id,
-        name=node.name,
+        id=node.runtime.name if node.cluster is None else node.cluster.node_id,
+        name=node.runtime.name,
         version=VERSION,
         time=time.time(),
         rooms=len(sessions.rooms),
         sessions=vitals.sessions,
         connections=len(node.gateway.table.sockets),
         load=vitals.load,
-        lag_ms=round(node.lag.seconds * 1000, 1),
+        lag_ms=round(node.runtime.lag.seconds * 1000, 1),
         draining=vitals.draining,
-        attention=_health_issues(node.health) + settings_remarks,
+        attention=_health_issues(node.runtime.health) + settings_remarks,
         region=node.live.tree.node.region,
         zone=node.live.tree.cluster.zone,
-        scarcest_resource=node.load.current.resource,
-        full=node.load.current.is_full,
-        pipes=0 if node.media is None else node.media.stats().get("pipes", 0),
+        scarcest_resource=node.runtime.load.current.resource,
+        full=node.runtime.load.current.is_full,
+        pipes=0 if node.media.engine is None else node.media.engine.stats().get("pipes", 0),
         anonymous=len(sessions.index.anonymous),
         data_links=sessions.count_peer_connections()[1],
-        relay_clients=len(node.relay_doors.context.sockets),
+        relay_clients=len(node.doors.relay.context.sockets),
     )
 
 

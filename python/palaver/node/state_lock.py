@@ -54,8 +54,8 @@ class StateLock:
         self.file = directory / LOCK_FILE
         self._is_deleted = PolledFile(self.file, self._has_no_name, False)
         with DiskAccess(directory):
-            self.has_served = os.path.exists(self.file)
-            """Whether a node may have run with this directory before. A starting node must set this."""
+            self._has_served = os.path.exists(self.file)
+            """Whether a node may have run with this directory before."""
 
     @classmethod
     def of(cls, directory: Path) -> StateLock:
@@ -89,6 +89,12 @@ class StateLock:
         if self._file is None:
             with DiskAccess(self.file):
                 self._open(shared)
+
+    def acquire_to_serve(self) -> bool:
+        """Take the lock for a new node, like `acquire`. Return whether a node may have run with this directory before."""
+        self.acquire()
+        has_served, self._has_served = self._has_served, True
+        return has_served
 
     def _open(self, shared: bool) -> None:
         directory = self._directory

@@ -13,11 +13,13 @@ from palaver.settings.addresses import can_bind
 
 if TYPE_CHECKING:
     from palaver.core._native import TurnStats
+    from palaver.gateway import ClientGateway
     from palaver.media import EmbeddedMediaNode
     from palaver.media.turn import ClusterNode, TurnService
     from palaver.node.cluster_rooms import RoomRouterDriver
     from palaver.node.membership import Membership
-    from palaver.node.reload import ReloadableParts
+    from palaver.settings import LiveSettings, Worker
+    from palaver.signaling.plane import SignalingPlane
 
 TICK_SECONDS: Final = 1.0
 """Interval at which the counters of the TURN server are read, in seconds."""
@@ -27,9 +29,17 @@ class TurnDriver:
     """Adapter that keeps the TurnService and the other members up to date. `tick` must be called many times a second."""
 
     def __init__(
-        self, node: ReloadableParts, rooms: RoomRouterDriver | None, media: Callable[[], EmbeddedMediaNode | None]
+        self,
+        *,
+        live: LiveSettings,
+        worker: Worker | None,
+        plane: SignalingPlane,
+        gateway: ClientGateway,
+        cluster: Membership | None,
+        rooms: RoomRouterDriver | None,
+        media: Callable[[], EmbeddedMediaNode | None],
     ) -> None:
-        self._node = node
+        self._live, self._worker, self._plane, self._gateway, self._cluster = live, worker, plane, gateway, cluster
         self._rooms = rooms
         self._service: TurnService | None = None
         self._media = media
@@ -40,16 +50,14 @@ class TurnDriver:
 
     async def start(self, *, has_port: bool) -> None:
         """Start the server if turn.enabled is set. The gateway must listen already. Raises StartError."""
-        if self._node.live.turn.enabled:
+        if self._live.turn.enabled:
             await self._require_service().start_server(has_port=has_port)
-            self._node.plane.streams.turn_server = self._find_ice_server
+            self._plane.streams.use_turn_server(self._find_ice_server)
             self._update()
 
     def join_cluster(self) -> None:
-        """Receive the keys of other nodes. Must be called in the turn in which the rooms' router starts."""
-        assert self._rooms is not None, "only a node in a cluster has a router"
-        self._rooms.router.on_status_change = self._accept_keys
-        self._node.plane.streams.turn_server = self._find_ice_server
+        """Offer the servers of other nodes. Must be called in the turn in which the rooms' router starts."""
+        self._plane.streams.use_turn_server(self._find_ice_server)
         self._update()
 
     def _find_ice_server(self, room: str, identity: str, client: object) -> IceServer | None:
@@ -78,7 +86,7 @@ class TurnDriver:
             self._update_service()  # a member has come or gone since the last tick
         return self._service
 
-    def _accept_keys(self) -> None:
+    def accept_keys(self) -> None:
         """Accept the members' keys without waiting for a tick, because a client may already have credentials of a member."""
         if self._service is not None and self._rooms is not None and not self._is_closed:
             self._service.add_keys(self._rooms.statuses().values())
@@ -87,8 +95,7 @@ class TurnDriver:
         if self._service is None:
             from palaver.media.turn import TurnService
 
-            node = self._node
-            self._service = TurnService(node.live, node.plane.sessions, node.gateway, store=node.plane.register)
+            self._service = TurnService(self._live, self._plane.sessions, self._gateway, store=self._plane.register)
         return self._service
 
     @property
@@ -108,9 +115,9 @@ class TurnDriver:
             self._update()
 
     def _read_inputs(self) -> tuple[object, ...]:
-        rooms, node = self._rooms, self._node
+        rooms = self._rooms
         statuses = rooms.router.roster.eligible if rooms is not None and rooms.has_started else None
-        return node.live.tree, node.gateway.table.draining, self._engine, self._discovered, statuses
+        return self._live.tree, self._gateway.table.draining, self._engine, self._discovered, statuses
 
     def _update(self) -> None:
         if self._is_closed:
@@ -122,17 +129,17 @@ class TurnDriver:
         self._inputs = self._read_inputs()
 
     def _update_service(self) -> None:
-        node, rooms = self._node, self._rooms
+        rooms = self._rooms
         if rooms is not None and any(status.turn is not None for status in rooms.statuses().values()):
             self._require_service()
         if (service := self._service) is not None:
-            public = (*self._discovered, *node.live.media.advertise)
-            service.update(self._list_members(), self._engine, public, is_draining=node.gateway.table.draining)
+            public = (*self._discovered, *self._live.media.advertise)
+            service.update(self._list_members(), self._engine, public, is_draining=self._gateway.table.draining)
 
     def _list_members(self) -> list[ClusterNode]:
         from palaver.media.turn import ClusterNode
 
-        rooms, cluster = self._rooms, self._node.cluster
+        rooms, cluster = self._rooms, self._cluster
         if rooms is None or cluster is None or not rooms.has_started:
             return []
         hosts, statuses = _gossip_hosts(cluster), rooms.statuses()
@@ -143,7 +150,7 @@ class TurnDriver:
         for member in sorted(rooms.router.roster.members, key=lambda member: member.node):
             host, is_sibling = hosts.get(member.node, ""), rooms.is_sibling(member)
             is_local = (has_own_host and host == own_host) or (bool(host) and ipaddress.ip_address(host).is_loopback)
-            if (worker := self._node.worker) is not None:  # with an invitation, the cluster consists of the workers
+            if (worker := self._worker) is not None:  # with an invitation, the cluster consists of the workers
                 is_sibling |= bool(worker.invitation) or (worker.in_web_server and is_local)
             members.append(ClusterNode(member, statuses[member.node], host, is_sibling or is_local, is_sibling))
         return members
@@ -173,7 +180,7 @@ class TurnDriver:
 
     async def close(self) -> None:
         self._is_closed = True
-        self._node.plane.streams.turn_server = None
+        self._plane.streams.use_turn_server(None)
         if self._service is not None:
             await self._service.close()
 

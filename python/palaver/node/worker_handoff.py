@@ -151,7 +151,7 @@ class WorkerHandoff:
         self._own_sockets = [ends[self._number] for ends in (self._inboxes, self._queue_readers) if ends]
         self.other_workers = frozenset(self._inboxes.keys() - {self._number})
         """Numbers of the other workers, whether they run or not."""
-        self.drain: SharedDrain | None = None
+        self._drain: SharedDrain | None = None
         self._is_running = False
         self._shared_port = SharedPort(worker)
         self._linked: Container[NodeIncarnation] = ()
@@ -171,8 +171,14 @@ class WorkerHandoff:
         self._gateway: ClientGateway
         self._signaling: SignalingMessageHandler
 
-    def start(self, member: NodeIncarnation, gateway: ClientGateway, signaling: SignalingMessageHandler) -> None:
-        self._own_member, self._gateway, self._signaling = member, gateway, signaling
+    def start(
+        self,
+        member: NodeIncarnation,
+        gateway: ClientGateway,
+        signaling: SignalingMessageHandler,
+        drain: SharedDrain | None = None,
+    ) -> None:
+        self._own_member, self._gateway, self._signaling, self._drain = member, gateway, signaling, drain
         for source in self._own_sockets:
             asyncio.get_running_loop().add_reader(source, self._read, source)
         self._is_running = True
@@ -221,7 +227,7 @@ class WorkerHandoff:
             return False
         if attached.room in worker.crowded_rooms:
             return False
-        if self.drain is not None and self.drain.report().order.seconds is not None:
+        if self._drain is not None and self._drain.report().order.seconds is not None:
             return False  # the owner's drain only disconnects the clients that it had at its start
 
         def transfer(descriptor: int, tls: TlsState | None = None) -> bool:
@@ -282,7 +288,7 @@ class WorkerHandoff:
     def _announce(self, number: int, is_answer: bool) -> None:
         if not self._is_running or number in self._unannounced:
             return
-        drain = None if self.drain is None else self.drain.report()
+        drain = None if self._drain is None else self._drain.report()
         announcement = WorkerAnnouncement(
             self._number,
             self._own_member,
@@ -393,8 +399,8 @@ class WorkerHandoff:
     def _register(self, worker: WorkerAnnouncement) -> None:
         self._workers = {member: other for member, other in self._workers.items() if other.number != worker.number}
         self._workers[worker.member] = worker
-        if self.drain is not None and worker.drain is not None:
-            self.drain.handle_report(worker.number, worker.drain)
+        if self._drain is not None and worker.drain is not None:
+            self._drain.handle_report(worker.number, worker.drain)
         if not worker.is_answer:
             self._announce(worker.number, is_answer=True)
         self._exchange_rings(worker.member)

@@ -107,19 +107,18 @@ class RecordingEraser:
         tasks: TaskSet,
         detach: Callable[[str], Awaitable[DetachedPart | None]],
         listed: Collection[str],
+        records: ReplicatedEntryStore | None,
     ) -> None:
         """`detach(id)` does step 1. `listed` is a live view of the ids of the recordings that the node lists."""
         self._settings, self._tasks, self._detach, self._listed = settings, tasks, detach, listed
-        self._records: ReplicatedEntryStore | None = None
+        self._records = records
         self._erasures: dict[str, Erasure] = {}
         self._deleters = asyncio.Semaphore(MAX_DELETERS)
         self._news: set[str] = set()
         """Ids of the records that have arrived since the last search for their folders."""
         self._has_news = asyncio.Event()
-
-    def follow(self, records: ReplicatedEntryStore) -> None:
-        self._records = records
-        records.subscribe(DELETED_RECORDING_KIND, self._on_record)
+        if records is not None:
+            records.subscribe(DELETED_RECORDING_KIND, self._on_record)
 
     def _on_record(self, entry: VersionedEntry) -> None:
         if self._settings.recording.folder and is_folder_name(entry.id):

@@ -45,6 +45,7 @@ from palaver.recording.lifecycle import PartLife, Step, StepFailed, why_no_retry
 from palaver.recording.part_processor import PartProcessor, cause_of
 from palaver.recording.recording_result import final_status, reopened_status, with_egress_of
 from palaver.recording.upload_scheduler import STORE_FAILS, UPLOAD_WAITS, why_no_upload
+from palaver.records.replicated_store import ReplicatedEntryStore
 from palaver.rooms.observer import RoomChangeEvent
 from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
@@ -89,6 +90,9 @@ class RecordingCluster(Struct, frozen=True):
     ask_others: Callable[[bytes], Awaitable[list[AdminResponse | None]]] | None = None
     has_other_disks: bool = False
     """Whether a recording can continue on another machine."""
+
+
+ALONE: Final = RecordingCluster()
 
 
 class PartReport(Struct):
@@ -139,11 +143,18 @@ class MixManager:
         sessions: SessionManager,
         administer: Callable[[AdminRequest], Awaitable[AdminResponse]],
         has_recorder: Callable[[str], bool],
+        *,
+        cluster: RecordingCluster = ALONE,
+        records: ReplicatedEntryStore | None = None,
+        interrupted_id: Callable[[str], str] = lambda room: "",
     ) -> None:
-        """`administer` executes an admin operation at a room's owner. `has_recorder(id)` says whether this node runs one."""
-        self.cluster = RecordingCluster()
-        self.interrupted_id: Callable[[str], str] = lambda room: ""
-        """Function that returns the id of the recording that continues if a closed room reopens."""
+        """Create a manager that has not read the disk yet.
+
+        `administer` executes an admin operation at a room's owner. `has_recorder(id)` says whether this node runs one. `records`
+        replicates deletions. `interrupted_id(room)` returns the id of the recording that continues if a closed room reopens.
+        """
+        self.cluster = cluster
+        self._interrupted_id = interrupted_id
         self._settings = settings
         self.sessions = sessions
         self.administer = administer
@@ -154,7 +165,7 @@ class MixManager:
         self._tasks = TaskSet(lambda name, error: log.error("a task has failed", exc_info=error, extra={"task": name}))
         self._is_closed = False
         self._has_loaded = asyncio.Event()
-        self.eraser = RecordingEraser(settings, self._tasks, self._detach, self._recordings.keys())
+        self.eraser = RecordingEraser(settings, self._tasks, self._detach, self._recordings.keys(), records)
         self.disk_use = retention.DiskUse()
         self.part_operation = Operation("GET", "/parts/{id}", "getRecordingPart", "", self._report, PartReport | None)
         """Operation with which other nodes ask for this node's part of a recording."""
@@ -391,7 +402,9 @@ class MixManager:
         if recording.room is not None or mix.stopped:
             return recording.room is not None
         # In this order, because a room ends the interruption when it opens.
-        return self.interrupted_id(mix.room) == mix.id or await is_requested_at_owner(self.administer, mix.room, mix.id)
+        return self._interrupted_id(mix.room) == mix.id or await is_requested_at_owner(
+            self.administer, mix.room, mix.id
+        )
 
     # --- this node's part ---
 

@@ -39,15 +39,17 @@ from palaver.base.storage.disk_threads import on_disk
 from palaver.base.storage.media_files import create_private_folder
 from palaver.base.tasks import cancel_and_wait, run_in_daemon_thread, run_independently
 from palaver.base.ticks import next_tick
+from palaver.features.recording.controller import RecordingBackend
 from palaver.features.recording.state import RecordingState, recorders_of, requested_id
 from palaver.gateway import ClientGateway
 from palaver.observe.child_processes import CHILDREN
 from palaver.protocol.methods.recording import WANTS_REPLACEMENT
 from palaver.recording.capacity import STARTING_SECONDS, NodeUsage, why_no_capacity
-from palaver.recording.mixes import MixManager, is_requested_at_owner
+from palaver.recording.mixes import ALONE, MixManager, RecordingCluster, is_requested_at_owner
 from palaver.recording.part_folder import read_index
 from palaver.recording.recording_watch import RecordingWatch
 from palaver.recording.upload_scheduler import why_no_upload
+from palaver.records.replicated_store import ReplicatedEntryStore
 from palaver.rooms.participant import Participant
 from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
@@ -92,8 +94,12 @@ class RecorderManager:
         gateway: ClientGateway,
         is_draining: Callable[[], bool],
         administer: Callable[[AdminRequest], Awaitable[AdminResponse]],
+        *,
+        cluster: RecordingCluster = ALONE,
+        records: ReplicatedEntryStore | None = None,
+        interrupted_id: Callable[[str], str] = lambda room: "",
     ) -> None:
-        """Create the supervisor. `administer` executes an admin operation at the node that owns the room."""
+        """Create the supervisor. MixManager describes `administer` and the named arguments."""
         self._settings = settings
         self._sessions = sessions
         self._gateway = gateway
@@ -119,8 +125,19 @@ class RecorderManager:
         """Reason why this node cannot store recordings. Empty if it can, or if recordings are disabled."""
         self.start_failure = ""
         """Error that keeps this node from starting recorders. Empty if there is none, or if recordings are disabled."""
-        self.mixes = MixManager(settings, sessions, administer, self._tasks.__contains__)
+        self.mixes = MixManager(
+            settings,
+            sessions,
+            administer,
+            self._tasks.__contains__,
+            cluster=cluster,
+            records=records,
+            interrupted_id=interrupted_id,
+        )
         self._watch = RecordingWatch(sessions, self.mixes.uploads)
+        self.backend = RecordingBackend(
+            self.why_no_recording, self.check_capacity, why_no_upload, self.mixes.begin, self.mixes.wait_until_stored
+        )
 
     def why_no_recording(self) -> str:
         """Return why this node refuses new recordings, or an empty string."""

@@ -58,6 +58,9 @@ class Worker(Struct):
     def is_first(self) -> bool:
         return self.number == self.first_number
 
+    def become_first(self) -> None:
+        self.first_number = self.number
+
 
 def is_auto(value: object) -> bool:
     return isinstance(value, str) and value.lower() == "auto"

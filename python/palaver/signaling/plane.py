@@ -116,6 +116,8 @@ class SignalingPlane:
         forwarding: ClientForwarder | None = None,
         within: TimeLimitedAwait = _without_timeout,
         join_policy: JoinPolicy | None = None,
+        refetch_keys: Callable[[], Awaitable[None] | None] = lambda: None,
+        simulate_drain: Callable[[float], None] = lambda seconds: None,
         expects_media: bool = False,
         turns: TurnScheduler | None = None,
         disk_writer: DiskWriter | None = None,
@@ -123,7 +125,8 @@ class SignalingPlane:
         """Create the components that handle client messages, and connect them.
 
         `expects_media`: a media node will connect soon, even if there is none yet. Without `turns`, all work runs at once,
-        however long it takes. Without `disk_writer`, so do the writes to the ledger.
+        however long it takes. Without `disk_writer`, so do the writes to the ledger. `refetch_keys` is that of
+        AuthHandler, and `simulate_drain` the `drain` of DiagnosticsHandler.
         """
         self.is_behind = False
         """Whether work waits at this node or at a member, so that heartbeats should cause none."""
@@ -208,6 +211,7 @@ class SignalingPlane:
             anonymous=self.anonymous,
             admission=self.admission,
             refused_joins=self.refused_joins,
+            refetch_keys=refetch_keys,
         )
         joins = self._joins = SessionHandler(
             sessions=self.sessions,
@@ -254,6 +258,7 @@ class SignalingPlane:
             node=node,
             clock=clock,
             wall=wall,
+            drain=simulate_drain,
         )
         media_control = MediaControlHandler(
             self.sessions, self.streams, live, self.peer_outcomes, self.admission.charge_work

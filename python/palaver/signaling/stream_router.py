@@ -56,8 +56,14 @@ class StreamRouter:
         self.reachability = MediaReachability(self.sessions.now)
         self.is_stalled: Callable[[str], bool] = lambda node: False
         """Function that returns whether a media node forwards, but takes no commands right now."""
-        self.turn_server: Callable[[str, str, object], IceServer | None] | None = None
+        self._turn_server: Callable[[str, str, object], IceServer | None] | None = None
         """Function (room, identity, connection) that returns a built-in TURN server with fresh credentials, if there is one."""
+
+    def expect_media_node(self) -> None:
+        self.expects_media = True
+
+    def use_turn_server(self, find_server: Callable[[str, str, object], IceServer | None] | None) -> None:
+        self._turn_server = find_server
 
     @property
     def _awaits_media(self) -> bool:
@@ -91,9 +97,9 @@ class StreamRouter:
         A built-in TURN server needs a `session` in a room. That server comes last, because aiortc uses only the first one.
         """
         servers = ice_servers(self.settings.media, identity, self.wall())
-        if self.turn_server is None or session is None or session.room is None:
+        if self._turn_server is None or session is None or session.room is None:
             return servers
-        built_in = self.turn_server(session.room.id, identity, session.sink)
+        built_in = self._turn_server(session.room.id, identity, session.sink)
         return servers if built_in is None else [*servers, built_in]
 
     def kind_of_call(self, requested: CallKind | None) -> CallKind:

@@ -28,6 +28,8 @@ class ApplicationCallbacks(NamedTuple):
 
     on_join: Callback | None = None
     on_event: Callback | None = None
+    description: tuple[str, ...] = ()
+    """Value by which the nodes of a cluster compare their applications (`NodeStatus.app`)."""
 
 
 class CallbackFailed(PalaverError):

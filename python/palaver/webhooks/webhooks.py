@@ -228,8 +228,7 @@ class WebhookService:
                 delivery.add(number, mix_of(journal.body(number) or b"").id, created)
         self._senders = [*self._deliveries, *self._egress_deliveries.values()]
         self._is_replicated = is_replicated
-        self.is_shutting_down = False
-        """Whether the node is closing its last rooms, whose closing events then get the reason "shutdown"."""
+        self._is_shutting_down = False
         self._tasks: list[asyncio.Task[None]] = []
         self.open_former: Callable[..., WebhookService] = partial(
             WebhookService,
@@ -268,7 +267,7 @@ class WebhookService:
         if (interrupted := self._interrupted.get(observed.room)) is not None and not observed.is_independent:
             is_continued = observed.incarnation is not None and observed.incarnation.sid == interrupted.sid
             self._resolve_interrupted(interrupted, is_continued)
-        if self.is_shutting_down and observed.event in CLOSING_EVENTS:
+        if self._is_shutting_down and observed.event in CLOSING_EVENTS:
             observed = replace(observed, reason="shutdown")
         room = observed.undelivered_events
         if observed.event == "moved_here" and observed.incarnation is not None and room is not None:
@@ -381,6 +380,10 @@ class WebhookService:
         self._tasks = [asyncio.create_task(coroutine, name=name) for name, coroutine in coroutines]
         for webhooks in self._former_workers:
             await webhooks.start(is_elsewhere, sent_elsewhere)
+
+    def begin_shutdown(self) -> None:
+        """Give all further closing events the reason "shutdown", because the node is closing its last rooms."""
+        self._is_shutting_down = True
 
     async def flush(self, limit_seconds: Callable[[], float] = lambda: math.inf) -> None:
         """Wait until the receivers have all events, for at most FLUSH_SECONDS, and less if the receivers or the disk fail.

@@ -23,7 +23,7 @@ from palaver.cluster.rooms.roster import DEFAULT_REGION
 from palaver.cluster.rooms.router import DeferredRoomRouter, RoomRouter
 from palaver.cluster.rooms.voting.voter_store import RECORD_ROW, RowChanges, Voter, VoterRecord
 from palaver.features.leases.feature import Leases
-from palaver.node.wiring import ClusterRoomDirectory
+from palaver.node.room_directory import ClusterRoomDirectory
 from palaver.records.ledger import MemoryBanStorage
 from palaver.rooms.observer import Observer
 from palaver.rooms.turns import TurnScheduler
@@ -118,9 +118,11 @@ class Node:
         if life > 1:
             self.plane.sessions.features.get(Leases).reservations.mark_restarted()
         self.router.roster.set_location(*stage.locations.get(name, (DEFAULT_REGION, "")))
-        self.router.roster.on_app_required = partial(stage.remembering_app.add, name)
         self.router.roster.set_app(
-            stage.apps.get(name, ()), stage.app_rules.get(name, "auto"), was_required=name in stage.remembering_app
+            stage.apps.get(name, ()),
+            stage.app_rules.get(name, "auto"),
+            was_required=name in stage.remembering_app,
+            on_required=partial(stage.remembering_app.add, name),
         )
         self.forwarding.start(self.router, self.plane.messages)
         self.router.roster.set_status(weight=1, media_capacity=1000 if self.engine else 0)

@@ -198,12 +198,12 @@ def make_plane(stage: Stage, **others: Any) -> SignalingPlane:
         "entropy": stage._chance.randbytes,
         "spawn": stage.spawned.append,
         "new_future": asyncio.Future,
+        "simulate_drain": stage.drains.append,
     }
     run_app = others.pop("run_app", run_without_limits)
     plane = SignalingPlane(stage.settings, **(parts | others))
     if stage.has_features:
         register_features(plane, others.get("forwarding"), run_app)
-    plane.diagnostics.drain = stage.drains.append
     return plane
 
 

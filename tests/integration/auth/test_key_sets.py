@@ -78,9 +78,9 @@ class Trust:
 @asynccontextmanager
 async def key_sets_of(*sources: str, seconds: float = 3600.0) -> AsyncIterator[tuple[KeySets, Trust]]:
     trust = Trust()
-    sets = KeySets(AuthSettings(jwks=sources, jwks_seconds=seconds), trust)
+    sets = KeySets(AuthSettings(jwks=sources, jwks_seconds=seconds))
     try:
-        await sets.start()
+        await sets.start(trust)
         yield sets, trust
     finally:
         await sets.close()

@@ -121,7 +121,7 @@ def read_serial(authority, port, name=DOMAIN):
 
 
 def certificates_of(node):
-    return node.node._parts.certificates
+    return node.node._parts.clients.certificates
 
 
 def move_clock(node, seconds):

@@ -99,7 +99,7 @@ def identities(node: RunningNode) -> list[str]:
 
 async def test_every_livekit_whip_and_whep_route_is_covered_by_the_access_and_limit_tests() -> None:
     async with node_with() as node:
-        router = node.node._parts.doors.server._runner.app.router
+        router = node.node._parts.doors.adapters.server._runner.app.router
         requests = [(client.method, client.target) for client in CLIENTS] + [*WITHOUT_TOKEN]
         requests += [tuple(route.split()) for client in CLIENTS for route in client.other_routes]
         requests += [("GET", "/recordings")]  # see test_recording_downloads.py
@@ -108,7 +108,7 @@ async def test_every_livekit_whip_and_whep_route_is_covered_by_the_access_and_li
         )  # see test_turn_anonymous.py
         tested = {(await router.resolve(make_mocked_request(*request))).route for request in requests}
         assert [route for route in router.routes() if route not in tested] == []
-        entrances = node.node._parts.doors.entrances
+        entrances = node.node._parts.doors.adapters.entrances
         sockets = {route for entrance in entrances if isinstance(entrance, SocketEntrance) for route in entrance.routes}
         assert sockets and sockets <= {*requests}
         without_token = [entrance for entrance in entrances if entrance.holder is None]
@@ -427,7 +427,7 @@ async def test_node_frees_the_abandoned_connections_and_sessions_of_every_client
             node.node.plane.administration.close_room(room, OPERATOR)
         await wait_until(lambda: not (table.sockets or table.half_open or table.followers[0].sockets))
         await wait_until(lambda: not table.followers[0].half_open)
-        await wait_until(lambda: not node.node._parts.doors.server._guard._tasks)
+        await wait_until(lambda: not node.node._parts.doors.adapters.server._guard._tasks)
 
 
 # --- TURN ---

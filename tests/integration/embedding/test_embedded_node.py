@@ -285,7 +285,7 @@ async def test_node_that_is_cancelled_in_every_turn_of_the_loop_frees_everything
 
 
 @pytest.mark.parametrize(
-    "function", ["palaver.node.node.load_voter", "palaver.cluster.membership.member.logging_set_aside"]
+    "function", ["palaver.node.clustering.load_voter", "palaver.cluster.membership.member.logging_set_aside"]
 )
 async def test_start_that_is_cancelled_during_a_slow_disk_access_frees_everything(function, tmp_path, monkeypatch):
     is_waiting, access = threading.Event(), pkgutil.resolve_name(function)

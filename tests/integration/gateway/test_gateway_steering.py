@@ -68,7 +68,7 @@ async def two_workers(
                     stack.enter_context(end)
             handoff.start(member, gateway, Mock(sessions=Mock(rooms=workers.rooms)))
             stack.callback(handoff.stop)
-            gateway.intake.find_inbox = partial(handoff.find_inbox, lambda room: SECOND if room == "far" else FIRST)
+            gateway.intake.steer_to(partial(handoff.find_inbox, lambda room: SECOND if room == "far" else FIRST))
             workers.gateways.append(gateway)
             workers.handoffs.append(handoff)
         await wait_until(lambda: all(handoff._workers for handoff in workers.handoffs))

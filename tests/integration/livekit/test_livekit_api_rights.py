@@ -276,8 +276,8 @@ async def test_webhook_events_name_the_caller_of_the_livekit_api_that_caused_the
             assert (await call_api(node, token, method, request)).code == "ok"
         await tara.closed()
         assert {event["params"]["by"] for event in tara.events if "by" in event["params"]} == {by.get("sid", "hidden")}
-        assert node.node._parts.webhooks is not None
-        events = [*map(msgspec.json.decode, await node.node._parts.webhooks.events_of("demo", "", None, 100))]
+        assert node.node._parts.events.webhooks is not None
+        events = [*map(msgspec.json.decode, await node.node._parts.events.webhooks.events_of("demo", "", None, 100))]
     changes = ("room_updated", "participant_updated", "tokens_revoked", "participant_left")
     assert [event["by"] for event in events if event["event"] in changes] == [by] * len(changes)
 
@@ -327,7 +327,7 @@ async def test_room_owner_node_checks_the_rights_of_a_livekit_api_caller_itself(
     caller = node.node.plane.verifier.verify(node.token("mona", room, role))
     async with joined_client(node, "tara", "demo"):
         request = AdminRequest(operation, {"room": "demo"}, {}, b'{"identity": "tara"}', caller=caller)
-        assert (await node.node._parts.admin.door_api.execute(request)).status == 403
+        assert (await node.node.admin_service.door_api.execute(request)).status == 403
 
 
 async def test_livekit_unmute_fails_if_it_neither_turns_the_track_on_nor_lifts_a_mute(node: RunningNode) -> None:

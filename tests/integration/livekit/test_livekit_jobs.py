@@ -150,7 +150,7 @@ async def test_livekit_agent_process_that_answers_no_pings_is_replaced_although_
 
 async def test_livekit_agent_process_that_rejoins_keeps_its_job(monkeypatch: pytest.MonkeyPatch) -> None:
     async with call() as node, running_worker(node) as worker:
-        dispatcher, queries = node.node._parts.agents, []
+        dispatcher, queries = node.node._parts.doors.agents, []
         answer = dispatcher.get_attempt
         monkeypatch.setattr(dispatcher, "get_attempt", lambda *query: queries.append(query) or answer(*query))
         token = (await worker.accept()).token

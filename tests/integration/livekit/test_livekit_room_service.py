@@ -234,7 +234,7 @@ async def test_livekit_create_room_refuses_unsupported_features(
 async def test_livekit_api_hides_and_refuses_the_room_names_reserved_for_agent_workers(node: RunningNode) -> None:
     name = "agents:bot"
     token = server_token(roomList=True, roomCreate=True, roomAdmin=True, room=name)
-    execute = node.node._parts.admin.door_api.execute
+    execute = node.node.admin_service.door_api.execute
     admin = AdminApiClient(execute)
     methods = RoomService(admin, OpenRoomLister(execute)).methods | AgentDispatchService(admin).methods
     async with connected_client(node.url) as worker:
@@ -253,5 +253,5 @@ async def test_message_sent_through_the_admin_api_has_the_same_json_nesting_limi
         for depth, status in ((30, 200), (31, 400), (900, 400)):
             body = b'{"topic": "t", "data": %b}' % (b"[" * depth + b"]" * depth)
             request = AdminRequest("sendMessage", {"room": "demo"}, {}, body)
-            assert (await node.node._parts.admin.door_api.execute(request)).status == status
+            assert (await node.node.admin_service.door_api.execute(request)).status == status
         assert "error" in await ada.ask("sendMessage", topic="t", data=json.loads("[" * 31 + "]" * 31))

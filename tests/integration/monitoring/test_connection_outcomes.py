@@ -173,7 +173,7 @@ async def test_media_node_reports_the_failures_in_a_room_that_another_node_owns(
             media.node._parts.live.replace(
                 replace(media.node.settings, media=replace(media.node.settings.media, advertise=(UNBOUND,)))
             )
-            media.node._parts.address_watcher.announce()
+            media.node._parts.media.address_watcher.announce()
             (remote,) = owner.node.plane.streams.nodes.values()
             await wait_until(lambda: remote.pipe_addresses[0].startswith(UNBOUND), "pipes use the new address")
 

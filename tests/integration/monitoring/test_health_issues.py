@@ -550,7 +550,8 @@ def test_each_kind_of_health_issue_has_an_alert() -> None:
 
 def test_reports_do_not_pause_when_a_lost_vote_becomes_a_lost_majority() -> None:
     kind, now = "voters", 0.0
-    report = HealthReport(lambda: [HealthIssue(kind, kind, "")], lambda: now)
+    report = HealthReport(lambda: now)
+    report.watch(lambda: [HealthIssue(kind, kind, "")])
     assert report.summary() is None
     kind, now = "majority", 20.0
     assert report.summary() == "majority"

@@ -34,7 +34,7 @@ async def test_rooms_sessions_and_connections_are_freed_without_garbage_collecti
 async def test_join_at_a_single_process_node_does_not_query_the_ban_database(tmp_path: Path) -> None:
     async with running_node(node={"state_dir": str(tmp_path)}) as running:
         statements: list[str] = []
-        running.node._parts.ledger.reader.set_trace_callback(statements.append)
+        running.node._parts.storage.ledger.reader.set_trace_callback(statements.append)
         async with connect(running.url, running.token("alice", "room")) as client:
             await client.join("room")
         assert statements == []

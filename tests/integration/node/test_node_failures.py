@@ -17,6 +17,7 @@ from harness.processes.settings import node_settings
 from harness.suite.waiting import wait_until
 from palaver.errors import StartError
 from palaver.node import SignalingNode
+from palaver.node.agents import AgentDispatcher
 from palaver.node.load_sampler import LoadSampler
 from palaver.node.state_lock import StateLock
 from palaver.settings import Settings
@@ -59,8 +60,8 @@ async def test_sessions_expire_despite_lasting_errors_of_other_timers_which_are_
         raise OSError("broken")
 
     monkeypatch.setattr(LoadSampler, "record_tick", fail)
+    monkeypatch.setattr(AgentDispatcher, "tick", fail)
     async with running_node(media={"embedded": False}, rooms={"grace_ms": 100, "flap_ms": 0}) as running:
-        monkeypatch.setattr(running.node._parts.agents, "tick", fail)
         sessions = running.node.plane.sessions.sessions
         async with connected_client(running.url) as ann:
             await ann.ask("join", room="room", token=running.token("ann"))
@@ -74,24 +75,24 @@ async def test_errors_in_all_steps_of_closing_prevent_neither_the_last_write_nor
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     steps = {
-        "drain.close": "drain",
+        "_parts.clients.drain.close": "drain",
         "recorders.close": "recorders",
-        "turn.close": "TURN",
+        "_parts.clients.turn.close": "TURN",
         "rooms.stop": "router",
         "cluster.close": "cluster",
         "gateway.close": "gateway",
-        "doors.close": "doors",
+        "_parts.doors.adapters.close": "doors",
         "app_calls.close": "application's handlers",
         "plane.prepared.open_rooms.release": "rooms",
         "side_port.close": "side port",
         "webhooks.flush": "last events",
         "webhooks.stop_deliveries": "event delivery",
         "plane.flush_ledger": "last write",
-        "ledger_writer.close": "ledger",
-        "key_sets.close": "key sets",
-        "join_authorizer.close": "join authorizer",
         "webhooks.close": "journal",
         "rooms.timers.close": "router's timers",
+        "_parts.signaling.key_sets.close": "key sets",
+        "_parts.signaling.join_authorizer.close": "join authorizer",
+        "_parts.storage.ledger_writer.close": "ledger",
     }
 
     def fail_after(owner: object, name: str) -> None:
@@ -113,7 +114,7 @@ async def test_errors_in_all_steps_of_closing_prevent_neither_the_last_write_nor
     async with node_with_unsaved_room(stored_settings(tmp_path, cluster={"enabled": True})) as node:
         for step in steps:
             owner, _, name = step.rpartition(".")
-            fail_after(attrgetter(owner)(node._parts), name)
+            fail_after(attrgetter(owner)(node), name)
         with pytest.raises(OSError, match="broken"):
             await node.close()
     assert failed_parts(caplog) == [*steps.values()]
@@ -125,7 +126,7 @@ async def test_cancelled_close_still_writes_and_a_concurrent_close_waits_for_it(
 ) -> None:
     async with node_with_unsaved_room(stored_settings(tmp_path)) as node:
         path, _, name = step.rpartition(".")
-        owner, reached, proceed, finished = attrgetter(path)(node._parts), asyncio.Event(), asyncio.Event(), []
+        owner, reached, proceed, finished = attrgetter(path)(node), asyncio.Event(), asyncio.Event(), []
         method = getattr(owner, name)
 
         async def pause() -> None:

@@ -10,7 +10,7 @@ import pytest
 from harness.processes.node import RunningNode, running_node
 from harness.simulation import skipping_event_loop
 from palaver.gateway.client_gateway import LAST_CLOSE_SECONDS
-from palaver.node import QUICK_CLOSE_SECONDS
+from palaver.node.subsystems.clients import QUICK_CLOSE_SECONDS
 from unit.gateway.raw_websocket import RawWebSocket, close_frame
 
 SPREAD = 2.0

@@ -140,11 +140,11 @@ async def test_outgoing_loopback_requests_bypass_the_proxy_and_an_untrusted_ca_e
             components = node.node._parts
 
             def failures() -> list[str]:
-                key_set = components.key_sets.read_failures[url]
+                key_set = components.signaling.key_sets.read_failures[url]
                 return [
-                    components.join_authorizer.failure,
-                    components.webhooks.failures,
-                    components.spans.failure_note,
+                    components.signaling.join_authorizer.failure,
+                    components.events.webhooks.failures,
+                    components.signaling.spans.failure_note,
                     key_set,
                 ]
 

@@ -188,5 +188,7 @@ async def test_node_accepts_the_credentials_of_another_node_as_soon_as_it_has_th
             await wait_until(
                 lambda: sum(status.turn is not None for status in newer.node.rooms.statuses().values()) == 2
             )
-            (issued,), (own,) = (each.node._parts.turn.own_ice_servers("127.0.0.1", "ann") for each in (older, newer))
+            (issued,), (own,) = (
+                each.node._parts.clients.turn.own_ice_servers("127.0.0.1", "ann") for each in (older, newer)
+            )
             assert await can_allocate(to_builtins(issued), url_of(to_builtins(own), UDP))

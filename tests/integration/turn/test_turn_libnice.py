@@ -52,4 +52,4 @@ async def test_gstreamer_connects_with_a_forced_relay():
                         await wait_until(lambda: "connected" in states(), lambda: str(states()))
                     finally:
                         encoder.kill()
-                await wait_until(lambda: node.node._parts.turn.stats["bytes"]["to_client"] > 0)
+                await wait_until(lambda: node.node._parts.clients.turn.stats["bytes"]["to_client"] > 0)

@@ -115,7 +115,7 @@ async def test_python_client_allocates_only_if_it_cannot_reach_the_media_node(tm
             publication = await ann.publish(TestTone())
             await catch_up(ben)
             await Sink((await ben.subscribe(publication.id)).track).wait_for_frames()
-            stats = node.node._parts.turn._service.server._native.stats
+            stats = node.node._parts.clients.turn._service.server._native.stats
             await assert_counters(stats, {"allocations": {"udp": 0, "tls": allocations}})
 
 
@@ -252,7 +252,7 @@ async def test_reload_changes_the_limits_and_a_refusal_reaches_metrics_and_repor
 async def test_server_starts_again_after_its_thread_has_ended(tmp_path):
     async with turn_node(tmp_path) as node, AsyncExitStack() as stack:
         _, server = await join(stack, node, "ann")
-        node.node._parts.turn._service.server._native.close()
+        node.node._parts.clients.turn._service.server._native.close()
         assert await can_allocate(server)
 
 

@@ -68,7 +68,7 @@ def undocumented(names: Iterable[str], documented: set[str] = DOCUMENTED) -> lis
 
 async def test_each_livekit_server_api_method_is_served_or_documented_as_missing() -> None:
     async with running_node(doors={"livekit": True}, media={"embedded": False}) as node:
-        (twirp,) = (entrance for entrance in node.node._parts.doors.entrances if entrance.routes[0][0] == "*")
+        (twirp,) = (entrance for entrance in node.node._parts.doors.adapters.entrances if entrance.routes[0][0] == "*")
         served = twirp.handler.__self__._services
     missing = {
         method.name for service in SERVICES for method in service.methods if method.name not in served[service.name]

@@ -59,10 +59,16 @@ class Nodes:
             sessions = Stage().plane.sessions
             sessions.observe = self.events.append
             closed_room = AsyncMock(return_value=AdminResponse(404, b""))
-            manager = mixes.MixManager(LiveSettings(settings), sessions, closed_room, lambda id: False)
-            manager.cluster = mixes.RecordingCluster(name, partial(self._ask_others, name), has_other_disks=True)
+            cluster = mixes.RecordingCluster(name, partial(self._ask_others, name), has_other_disks=True)
             self.records[name] = ReplicatedEntryStore(None, LiveSettings(settings), time.time)
-            manager.eraser.follow(self.records[name])
+            manager = mixes.MixManager(
+                LiveSettings(settings),
+                sessions,
+                closed_room,
+                lambda id: False,
+                cluster=cluster,
+                records=self.records[name],
+            )
             self.running[name] = manager, asyncio.create_task(manager.run())
 
     async def _ask_others(self, asker: str, data: bytes) -> list[AdminResponse]:

@@ -36,7 +36,7 @@ async def _key_set_error(auth: AuthSettings, seconds: float) -> str:
     from palaver.http import KeySets  # imported here, because this takes 0.1 s and is rarely needed
 
     url = urlsplit(auth.jwks[0])
-    sets = KeySets(auth, lambda keys: None)
+    sets = KeySets(auth)
     try:
         async with asyncio.timeout(seconds):
             if url.hostname and proxy_for(auth.jwks[0]) is None:

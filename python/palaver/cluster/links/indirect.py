@@ -85,14 +85,16 @@ class _RouteSearch(Struct):
 class IndirectLinks:
     """Wrapper of Links that relays messages through a third member while the direct link is down."""
 
-    def __init__(self, links: Links, later: CallLater, clock: Callable[[], float]) -> None:
+    def __init__(
+        self, links: Links, later: CallLater, clock: Callable[[], float], tickets: TicketGate | None = None
+    ) -> None:
         self.me = links.me
         self._links = links
         self._later = later
         self._clock = clock
         self.is_stopping: Callable[[NodeIncarnation], bool] = lambda member: False
         """Function that returns whether a linked member has announced the end of its process."""
-        self.tickets: TicketGate | None = None
+        self.tickets = tickets
         """Gate of the direct links, which decides on indirect ones in the same way."""
         self._numbers = count(1)
         self._linked: dict[str, NodeIncarnation] = {}

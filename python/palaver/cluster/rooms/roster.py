@@ -120,8 +120,7 @@ class NodeRoster:
         self._eligible: dict[str, wire.NodeStatus] | None = None
         """Cached value of `eligible`; None after a change."""
         self._app_rule = "auto"
-        self.on_app_required: Callable[[], object] = lambda: None
-        """Called when this node learns that its cluster has an application."""
+        self._on_app_required: Callable[[], object] = lambda: None
         self._update_client_urls()
         self._start_timeout()
 
@@ -276,9 +275,14 @@ class NodeRoster:
         """Announce this node's `node.region` and `cluster.zone`."""
         self.set_status(region="" if region == DEFAULT_REGION else region, zone=zone)
 
-    def set_app(self, app: tuple[str, ...], rule: str, *, was_required: bool) -> None:
-        """Announce this node's App. `rule` is `cluster.app`, and `was_required` the `requires_app` of an earlier process."""
-        self._app_rule = rule
+    def set_app(
+        self, app: tuple[str, ...], rule: str, *, was_required: bool, on_required: Callable[[], object]
+    ) -> None:
+        """Announce this node's App. `rule` is `cluster.app`, and `was_required` the `requires_app` of an earlier process.
+
+        `on_required` is called once this node learns that its cluster has an application.
+        """
+        self._app_rule, self._on_app_required = rule, on_required
         self.set_status(app=app)
         if app or was_required or rule != "auto":
             self._require_app()
@@ -286,7 +290,7 @@ class NodeRoster:
     def _require_app(self) -> None:
         if self._app_rule != "none" and not self._own_status.requires_app:
             self.set_status(requires_app=True)
-            self.on_app_required()
+            self._on_app_required()
 
     @property
     def lacks_app(self) -> bool:

@@ -19,6 +19,7 @@ from typing import Any, Final, get_args
 
 from palaver.cluster.links.indirect import IndirectLinks
 from palaver.cluster.links.port import CallLater, CallSoon, Links, NodeIncarnation
+from palaver.cluster.links.tickets import TicketGate
 from palaver.cluster.rooms import wire
 from palaver.cluster.rooms.client_links import ClientTrafficLinks
 from palaver.cluster.rooms.clients.proxies import (
@@ -98,6 +99,10 @@ class RoomRouter:
         name: str = "",
         voter: Voter,
         names: NameRelay | None = None,
+        tickets: TicketGate | None = None,
+        on_link_change: Callable[[], None] = lambda: None,
+        on_status_change: Callable[[], None] = lambda: None,
+        on_members: Callable[[frozenset[NodeIncarnation]], None] = lambda members: None,
     ) -> None:
         """Create a router, which `DeferredRoomRouter.start` connects to the links.
 
@@ -107,6 +112,11 @@ class RoomRouter:
         whether a member is a worker of the same supervisor, and `is_running` whether the process of a member without a link still
         runs. `is_routed` tells whether a load balancer may have chosen this node by a client's room. `client_url` is the
         WebSocket URL that other nodes announce for this one. `names` gets the links, the members, and its own messages.
+        `tickets` is the gate of the direct links.
+
+        `on_link_change` is called when a link begins or ends, or after a stall; what follows advances with each `tick`.
+        `on_status_change` is called after the members or their statuses have changed, before the next message of a member is
+        handled, and then `on_members` with the linked members.
         """
         self._plane = plane
         self._is_sibling = is_sibling
@@ -129,16 +139,11 @@ class RoomRouter:
         self._pieces: dict[NodeIncarnation, bytearray] = {}
         """Received parts of messages that are too long for a link, by sender."""
 
-        self.on_status_change: Callable[[], None] = lambda: None
-        """Called after the members or their statuses have changed, before the next message of a member is handled."""
+        self._on_link_change, self._on_status_change, self._on_members = on_link_change, on_status_change, on_members
         self.has_news = False
         """Whether a member has sent a message since the last `tick`, which may have to send the answer."""
-        self.on_link_change: Callable[[], None] = lambda: None
-        """Function that is called when a link begins or ends, or after a stall. What follows advances with each `tick`."""
-        self.on_members: Callable[[frozenset[NodeIncarnation]], None] = lambda members: None
-        """Called with the linked members after each change."""
 
-        links = self.links = IndirectLinks(links, later, clock)
+        links = self.links = IndirectLinks(links, later, clock, tickets)
         self._names, self._has_settled = names, False
         if names is not None:
             names.attach(links)
@@ -287,7 +292,7 @@ class RoomRouter:
     def _recover(self) -> None:
         """Start to buffer all messages about clients after a stall, because other nodes may own this node's rooms now."""
         if self.roster.recover():
-            self.on_link_change()
+            self._on_link_change()
             self.remote_clients.close_fast_paths()
             self.has_stall_ended_links &= self._buffered is not None
             self._buffered = self._buffered or []
@@ -295,8 +300,8 @@ class RoomRouter:
     def _membership_changed(
         self, members: frozenset[NodeIncarnation], weights: dict[str, int], is_settled: bool
     ) -> None:
-        self.on_status_change()
-        self.on_members(members)
+        self._on_status_change()
+        self._on_members(members)
         if members:
             self._plane.sessions.event_ids.slot = self.roster.own_status.id_slot
         self.majority.refresh()
@@ -406,7 +411,7 @@ class RoomRouter:
 
     def linked(self, member: NodeIncarnation) -> None:
         self.check_stall()
-        self.on_link_change()
+        self._on_link_change()
         self.client_links.add(member)
         self.majority.linked(member)
         self.roster.linked(member)
@@ -420,7 +425,7 @@ class RoomRouter:
 
     def unlinked(self, member: NodeIncarnation, is_complete: bool) -> None:
         self.check_stall()
-        self.on_link_change()
+        self._on_link_change()
         self._pieces.pop(member, None)
         self.has_stall_ended_links |= self._buffered is not None
         if self._buffered:  # The member sends its requests to the new owners again.

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
@@ -45,6 +45,21 @@ RECORDING_RETRY_MS: Final = 5000
 """Retry delay for a recording that a node has no capacity for, in milliseconds. The node's load changes no faster."""
 
 
+class RecordingBackend(NamedTuple):
+    """Functions through which rooms reach a node's recorders. Those that return a reason return an empty string for none."""
+
+    why_no_recording: Callable[[], str] = lambda: ""
+    check_capacity: Callable[[], str] = lambda: ""
+    """Function that returns why the node has no capacity for another recording."""
+    why_no_upload: Callable[[], str] = lambda: ""
+    begin: Callable[[Mix], None] = lambda mix: None
+    wait_until_stored: Callable[[str], Deferred[None]] = lambda id: None
+    """Function that waits until the recording with an id is on the disk. The reply to `start` must follow this wait."""
+
+
+NO_BACKEND: Final = RecordingBackend()
+
+
 @dataclass(eq=False, repr=False)
 class RecordingController:
     """Start and stop of server-side recordings, for moderators and the admin API."""
@@ -54,14 +69,11 @@ class RecordingController:
     wall: Callable[[], float]
     sessions: SessionManager
     content: ContentStore
-    unavailable_reason: Callable[[], str] = lambda: ""
-    """Function that returns why the node cannot record now, or an empty string."""
-    check_capacity: Callable[[], str] = lambda: ""
-    """Function that returns why the node has no capacity for another recording, or an empty string."""
-    on_mix_requested: Callable[[Mix], None] = lambda mix: None
-    wait_until_stored: Callable[[str], Deferred[None]] = lambda id: None
-    """Function that waits until the recording with an id is on the disk. The reply to `start` must follow this wait."""
-    why_no_upload: Callable[[], str] = lambda: ""
+    backend: RecordingBackend = NO_BACKEND
+
+    def use(self, backend: RecordingBackend) -> None:
+        """Record with the node's recorders, which need this controller first."""
+        self.backend = backend
 
     def start(
         self,
@@ -95,7 +107,9 @@ class RecordingController:
             raise ProtocolError(
                 "unavailable", "recording is disabled on this node: recording.folder is not set", retry="never"
             )
-        if store is not None and (problem := store_problem(store, self.settings.recording) or self.why_no_upload()):
+        if store is not None and (
+            problem := store_problem(store, self.settings.recording) or self.backend.why_no_upload()
+        ):
             raise ProtocolError("invalid_params", problem, path="$.s3")
         _check_webhooks(egress or EgressOptions(), self.settings)
         if room.call == "p2p":
@@ -104,7 +118,7 @@ class RecordingController:
             )
         if requested_id(room) or recorders_of(room):
             return False
-        if reason := self.unavailable_reason():
+        if reason := self.backend.why_no_recording():
             raise ProtocolError("unavailable", f"the node cannot record right now: {reason}", retry="never")
         now = self.wall()
         id = make_recording_id(room.id, now, self.sessions.new_id("")[-6:])
@@ -116,11 +130,11 @@ class RecordingController:
             _check_object_keys(status, store, self.settings.recording.s3_prefix)
         else:
             _check_image_files(status)
-        if reason := self.check_capacity():
+        if reason := self.backend.check_capacity():
             raise ProtocolError("unavailable", f"{reason}: try again later", after_ms=RECORDING_RETRY_MS)
         room.part(RecordingState).request(id, status, store)
         room.decide({RECORDING: id}, actor.identity, by=None)
-        self.on_mix_requested(status)
+        self.backend.begin(status)
         return True
 
     def interrupted_id(self, room: str) -> str:

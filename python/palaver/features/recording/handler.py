@@ -24,7 +24,7 @@ class RecordingHandler:
     def start(self, message: Message, params: StartRecording) -> Deferred[ChangedFlagResult]:
         room, actor = caller_as_moderator(message)
         result = ChangedFlagResult(self._recordings.start(room, params.mix, actor=actor))
-        return then(self._recordings.wait_until_stored(requested_id(room)), lambda _: result)
+        return then(self._recordings.backend.wait_until_stored(requested_id(room)), lambda _: result)
 
     def stop(self, message: Message, params: StopRecording) -> ChangedFlagResult:
         """Stop the recording of a room for a moderator. If a recorder calls, note why it stops, and start no replacement."""

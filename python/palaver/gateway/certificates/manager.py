@@ -103,6 +103,10 @@ class CertificateManager:
         """Return as soon as the gateway serves an unexpired certificate from the authority in the settings."""
         await self._has_certificate.wait()
 
+    def take_over_orders(self) -> None:
+        """Order the certificates in place of a first worker that has ended."""
+        self.is_ordering_process = True
+
     def retry_now(self) -> None:
         """Repeat a failed order as soon as the limits of the authority allow, because the operator may have removed the cause."""
         self._skips_back_off, self._retry_at = True, -math.inf

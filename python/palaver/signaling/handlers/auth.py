@@ -84,7 +84,7 @@ class AuthHandler:
     anonymous: AnonymousAccess
     admission: AdmissionController
     refused_joins: RefusedJoins
-    refetch_keys: Callable[[], Awaitable[None] | None] = lambda: None
+    refetch_keys: Callable[[], Awaitable[None] | None]
     """Function that fetches the key sets again for a token with an unknown key. Returns None if the last fetch was too recent."""
     check_entry: Callable[[Claims, str], None] = lambda claims, room: None
     """Function (claims, room) that raises the ProtocolError with which the state of a room would refuse a join."""

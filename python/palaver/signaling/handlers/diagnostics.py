@@ -40,7 +40,7 @@ class DiagnosticsHandler:
     node: str
     clock: Callable[[], float]
     wall: Callable[[], float]
-    drain: Callable[[float], None] = lambda seconds: None
+    drain: Callable[[float], None]
     """Function that makes the node fail the health checks of load balancers for some seconds."""
 
     @property

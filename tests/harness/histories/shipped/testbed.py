@@ -33,7 +33,7 @@ from harness.histories.simulated_histories import HistoryCluster, Outcome
 from harness.processes.settings import node_settings
 from harness.simulation.nodes import ClusterClient, Node
 from palaver.cluster.links.port import NodeIncarnation
-from palaver.node import wiring
+from palaver.node import room_directory
 from palaver.protocol.close_codes import CLOSING_METHOD, RESET_METHOD, CloseCode
 from palaver.settings import Settings
 from palaver.settings.groups import SILENT_PINGS
@@ -276,7 +276,7 @@ class Testbed:
 
     def __init__(self, scenario: Scenario, processes: Processes) -> None:
         random.seed(scenario.seed)  # nodes shuffle their URLs
-        wiring._shuffled_urls.cache_clear()
+        room_directory._shuffled_urls.cache_clear()
         self.scenario = scenario
         self.rng = random.Random(f"testbed {scenario.seed}")
         names = [*"abc"[: scenario.nodes]]

@@ -10,6 +10,7 @@ from harness.simulation.plane import Client, Refusal, Stage
 from harness.simulation.slow_media import SlowMedia
 from palaver.cluster.rooms.replica.continuation import merge_copy
 from palaver.cluster.rooms.replica.snapshot import restore_room, take_snapshot
+from palaver.features.recording.controller import RecordingBackend
 from palaver.features.recording.feature import Recordings
 from palaver.features.recording.state import RecordingState, requested_id
 from palaver.protocol.errors import ProtocolError
@@ -109,7 +110,7 @@ def test_recording_ends_when_a_non_recorder_replaces_the_recorders_session(stage
 
 
 def test_start_recording_is_refused_with_the_reason_if_the_node_cannot_write(stage: Stage) -> None:
-    stage.plane.sessions.features.get(Recordings).controller.unavailable_reason = lambda: "the disk is full"
+    stage.plane.sessions.features.get(Recordings).controller.use(RecordingBackend(lambda: "the disk is full"))
     with pytest.raises(Refusal, match="the node cannot record right now: the disk is full"):
         stage.enter("olivia", role="owner").call("startRecording")
     assert not requested_id(stage.plane.sessions.rooms["room"])
