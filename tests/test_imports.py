@@ -11,10 +11,10 @@ from harness.processes.process import write_settings
 
 SERVE = """
 import os, signal
-from palaver.cli.node_process import run
+from palaver.cli.node_process import run_node
 from palaver.settings import load
 
-run(load({path!r}, overrides=()), lambda node: os.kill(os.getpid(), signal.SIGTERM))
+run_node(load({path!r}, overrides=()), lambda node: os.kill(os.getpid(), signal.SIGTERM))
 """
 
 

@@ -251,9 +251,11 @@ def livekit_variables(settings: Settings, gateway: tuple[str, int]) -> dict[str,
 
 def anonymous_options(settings: Settings, room: str, gateway: tuple[str, int]) -> dict[str, dict[str, Any]]:
     """Return the options with which each library connects without a token."""
-    (host, _, port), scheme = local_address(gateway).rpartition(":"), "wss" if settings.has_gateway_tls else "ws"
+    from palaver.settings.addresses import local_host
+
+    host, port, scheme = local_host(gateway[0]), gateway[1], "wss" if settings.has_gateway_tls else "ws"
     options: dict[str, dict[str, Any]] = {
-        "peerjs": {"host": host, "port": int(port), "secure": settings.has_gateway_tls},
+        "peerjs": {"host": host, "port": port, "secure": settings.has_gateway_tls},
         "yWebrtc": {"signaling": [f"{scheme}://{host}:{port}/y-webrtc"]},
     }
     if settings.anonymous.rooms:

@@ -6,6 +6,7 @@ from typing import Annotated, Any, NamedTuple
 
 import typer
 
+from palaver.base.net.host_and_port import split_address
 from palaver.cli.local_node import AdminToken, LocalNodeClient, Url, find_node, member_path
 from palaver.cli.options import Json, StateDir, Verbose
 from palaver.cli.output import EXIT_FAILED, print_error, print_result
@@ -80,7 +81,7 @@ def _force_leave(node: LocalNodeClient, members: Sequence[Mapping[str, Any]], me
 def _find_workers(members: Sequence[Mapping[str, Any]], machine: str) -> dict[str, str]:
     """Return the names of a machine's workers by node id: the members `machine`-1, -2, …, if all of them have one host."""
     workers = [member for member in members if re.fullmatch(rf"{re.escape(machine)}-\d+", member["name"])]
-    hosts = {worker["address"].rpartition(":")[0] for worker in workers if worker.get("address")}
+    hosts = {split_address(worker["address"])[0] for worker in workers if worker.get("address")}
     if len(hosts) > 1 or any(member["name"] == machine for member in members):
         return {}
     return {worker["nodeId"]: worker["name"] for worker in sorted(workers, key=lambda worker: worker["name"])}

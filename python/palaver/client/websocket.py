@@ -13,7 +13,6 @@ import ssl
 import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
-from email.utils import parsedate_to_datetime
 from typing import Any, Final, Protocol
 from urllib.parse import urlsplit
 
@@ -21,6 +20,7 @@ from picows import WSError, WSFrame, WSHandshakeError, WSListener, WSMsgType, WS
 from python_socks import ProxyError
 
 from palaver.base.net.outgoing import default_trust, explain_failure, proxy_for, through
+from palaver.base.net.retry_after import parse_retry_after
 from palaver.client.errors import ConnectionLost
 from palaver.client.node_selector import with_room_hint
 from palaver.protocol.close_codes import RESET_SUBPROTOCOL, CloseCode
@@ -60,14 +60,6 @@ def _explain_refusal(url: str, response: WSUpgradeResponse | None) -> str:
     server, target = response.headers.get("Server", "the server"), response.headers.get("Location")
     cause = f"it redirects to {target}" if target else _CAUSES.get(response.status, "it is no gateway")
     return f"{url} opens no WebSocket: {server} answers with HTTP {response.status.value} ({cause})"
-
-
-def _parse_retry_after(value: str) -> float:
-    """Return the delay in a `Retry-After` header, which has seconds or a date (RFC 9110 § 10.2.3). Return 0 for other text."""
-    try:
-        return float(value) if value.isdigit() else parsedate_to_datetime(value).timestamp() - time.time()
-    except ValueError:
-        return 0.0
 
 
 def _explain_error(error: Exception) -> str:
@@ -179,7 +171,7 @@ class WebSocket(WSListener):
             refusal = ConnectionLost(1006, _explain_refusal(url, error.response))
             if error.response is not None:
                 refusal.status = error.response.status.value
-                refusal.retry_after = _parse_retry_after(error.response.headers.get("Retry-After", ""))
+                refusal.retry_after = parse_retry_after(error.response.headers.get("Retry-After", ""), time.time())
             raise refusal from error
         except (OSError, WSError, TimeoutError, ValueError, ProxyError) as error:
             websocket.close()

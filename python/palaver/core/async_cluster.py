@@ -15,6 +15,7 @@ from pathlib import Path
 from time import monotonic
 from typing import Any, Final, Self, TypedDict, Unpack
 
+from palaver.base.net.host_and_port import split_address
 from palaver.base.storage.private_file import lock_directory
 from palaver.base.tasks import TaskSet
 from palaver.base.time_slice import TimeSlice
@@ -687,8 +688,11 @@ def run_call[T](result: Future[T], function: Callable[..., T], arguments: tuple[
 
 async def _resolve_address(address: str) -> str:
     """Return `IP:PORT` for `HOST:PORT`, with IPv4 if the host has both families. Leave all else for the driver to check."""
-    host, _, port = address.rpartition(":")
-    if is_ip_address(host) or not host or ":" in host or not port.isdecimal():
+    try:
+        host, port = split_address(address, default_port=-1)
+    except ValueError:
+        return address
+    if is_ip_address(host) or not host or port < 0:
         return address
     found = await _call_in_thread(socket.getaddrinfo, host, None, socket.AF_UNSPEC, socket.SOCK_DGRAM)
     family, *_, (ip, *_) = min(found, key=lambda entry: entry[0] != socket.AF_INET)

@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
 
+from palaver.base.net.host_and_port import split_address
 from palaver.core.events import Alone, Event, Joined, JoinProblem, Refused, Subscribed
 
 log = logging.getLogger(__name__)
@@ -142,12 +143,13 @@ class JoinStatus:
 
     def _check_names(self) -> None:
         """Look up the host names of the seeds, and log each failure. The driver does not report the results of its lookups."""
-        for host in dict.fromkeys(seed.rpartition(":")[0] for seed in self._seeds):
-            if is_ip_address(host):
-                continue
+        for seed in self._seeds:
+            host = seed
             try:
-                socket.getaddrinfo(host, None, type=socket.SOCK_DGRAM)
-            except (OSError, UnicodeError) as error:
+                host, _ = split_address(seed)
+                if not is_ip_address(host) and host not in self._failed_lookups:
+                    socket.getaddrinfo(host, None, type=socket.SOCK_DGRAM)
+            except (OSError, ValueError) as error:
                 failure = f"the lookup of the seed's host name {host} has failed ({error})"
                 self._failed_lookups = self._failed_lookups | {host: failure}  # a copy, because the loop reads it
                 log.warning("a cluster member cannot join: %s: correct `seeds`, or the name server", failure)
@@ -155,7 +157,7 @@ class JoinStatus:
 
 def is_ip_address(host: str) -> bool:
     try:
-        ipaddress.ip_address(host.strip("[]"))
+        ipaddress.ip_address(host)
     except ValueError:
         return False
     return True

@@ -13,6 +13,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from palaver.base.net.host_and_port import split_address
 from palaver.base.net.outgoing import is_loopback
 from palaver.base.storage.disk_threads import on_disk
 from palaver.base.storage.private_file import read_private, write_private
@@ -424,7 +425,7 @@ class GossipMembership(ClusterMember):
 
 def _check_addresses(content: bytes) -> None:
     """Raise ValueError unless the content of ADDRESSES_FILE consists of addresses with ports."""
-    if not all(address.rpartition(":")[2].isdecimal() for address in content.decode().split()):
+    if not all(split_address(address)[1] for address in content.decode().split()):
         raise ValueError("a line is not an address")
 
 

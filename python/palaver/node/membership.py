@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Protocol
 
 from msgspec.structs import replace
 
+from palaver.base.net.host_and_port import split_address
 from palaver.cluster import ClusterMember, Vitals
 from palaver.cluster.links.identity_query import TwinReplacement
 from palaver.cluster.links.nats.client import require_client
@@ -140,7 +141,7 @@ def machines_of(membership: Membership) -> dict[str, str]:
 
 def host_of(address: str) -> str:
     """Return the host of `host:port`, without the brackets of an IPv6 address."""
-    return address.rpartition(":")[0].strip("[]")
+    return split_address(address)[0]
 
 
 def _over_nats(membership: Membership) -> NatsMembership:

@@ -16,7 +16,7 @@ from palaver.doors.relay.socket import RelayContext
 from palaver.node.health import HealthReport
 from palaver.node.page_config import gateway_url
 from palaver.settings import Settings, remarks
-from palaver.settings.addresses import local_address, redacted_source, redacted_url
+from palaver.settings.addresses import local_host, redacted_source, redacted_url
 from palaver.settings.describe import all_settings
 from palaver.settings.nats import redacted_servers
 from palaver.signaling.ice_servers import ice_servers
@@ -43,7 +43,7 @@ def node_report(node: NodeParts) -> NodeSetupReport:
         not_ready=node.runtime.health.why_not_ready(),
         refused=gateway.table.refusal_log.recent_warnings(),
         ice_servers=ice_servers(settings.media, OPERATOR, time.time()),
-        turn_servers=node.clients.turn.own_ice_servers(local_address(gateway.address).rpartition(":")[0], OPERATOR),
+        turn_servers=node.clients.turn.own_ice_servers(local_host(gateway.address[0]), OPERATOR),
         away=_failing_services(node),
         attention=_health_issues(node.runtime.health),
         proxies=public_proxy_variables(),

@@ -10,6 +10,7 @@ from typing import Final, NamedTuple
 from urllib.parse import urlsplit
 
 from palaver.base.net.host_and_port import ANY_ADDRESS as ANY_ADDRESS
+from palaver.base.net.host_and_port import split_address
 from palaver.base.net.host_and_port import url_host as url_host
 from palaver.errors import StartError
 
@@ -65,8 +66,12 @@ def is_address(text: str, parse: Callable[[str], object] = ipaddress.ip_address)
 
 def local_address(address: tuple[str, int]) -> str:
     """Return host:port for clients on this machine. An address for all interfaces is replaced by loopback."""
-    host, port = address[:2]
-    return f"{url_host(LOOPBACK if host in ANY_ADDRESS else host)}:{port}"
+    return f"{local_host(address[0])}:{address[1]}"
+
+
+def local_host(host: str) -> str:
+    """Return the host of `local_address`, with brackets around an IPv6 address."""
+    return url_host(LOOPBACK if host in ANY_ADDRESS else host)
 
 
 @lru_cache(maxsize=4096)
@@ -300,14 +305,13 @@ def is_ice_url(text: str) -> bool:
     return match is not None and 0 < _port_of(match) < 65_536
 
 
-def split_host_and_port(text: str) -> tuple[str, int] | None:
-    """Parse host, host:port, :port or an IPv6 address. A missing host is empty, a missing port 0. Return None if invalid."""
-    if is_address(text):
-        return text, 0
-    match = re.fullmatch(r"(?:\[([0-9A-Fa-f:.]+)\]|([A-Za-z0-9._-]*))(?::([0-9]{1,5}))?", text)
-    if match is None or (match[1] and not is_address(match[1])) or not 0 < int(match[3] or 1) < 65_536:
-        return None
-    return match[1] or match[2], int(match[3] or 0)
+def is_turn_address(text: str) -> bool:
+    """Return whether the text is valid for turn.advertise: empty, or an address or host name, or a port, or both."""
+    try:
+        host, port = split_address(text, default_port=3478)
+    except ValueError:
+        return False
+    return port > 0 and (":" in host or re.fullmatch(r"[a-z0-9._-]*", host) is not None)
 
 
 def is_blocked_by_firefox(url: str) -> bool:

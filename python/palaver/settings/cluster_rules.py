@@ -7,6 +7,7 @@ from typing import Final
 from unicodedata import category
 
 from palaver.base.net.host_and_port import parse_seed as parse_seed
+from palaver.base.net.host_and_port import split_address
 from palaver.settings.addresses import InvalidSetting, invalid_value, is_address
 from palaver.settings.groups import ClusterSettings, Settings
 from palaver.settings.keys import MIN_SECRET_BYTES, normalize_secret, public_key_error
@@ -123,10 +124,8 @@ def _broken_address_rules(cluster: ClusterSettings, files: bool) -> Iterator[Inv
 
 def parse_advertised(text: str) -> tuple[str, int | None] | None:
     """Return the address and the optional port of `cluster.advertise`, or None if it is invalid."""
-    match = re.fullmatch(r"\[([0-9A-Fa-f:.]+)\](?::([0-9]{1,5}))?|([0-9.]+)(?::([0-9]{1,5}))?|([0-9A-Fa-f:.]+)", text)
-    if match is None:
+    try:
+        host, port = split_address(text, default_port=-1)
+    except ValueError:
         return None
-    host, port = match[1] or match[3] or match[5], match[2] or match[4]
-    if not is_address(host) or int(port or 0) > 65_535:
-        return None
-    return host, int(port) if port else None
+    return (host, None if port < 0 else port) if is_address(host) and "%" not in host else None

@@ -11,6 +11,7 @@ from urllib.parse import urlsplit
 
 from msgspec import Struct
 
+from palaver.base.net.host_and_port import split_address
 from palaver.settings.addresses import (
     ANY_ADDRESS,
     BLOCKED_PORTS,
@@ -21,7 +22,7 @@ from palaver.settings.addresses import (
     is_address,
     is_ice_url,
     is_origin_entry,
-    split_host_and_port,
+    is_turn_address,
     suggest_ice_url,
 )
 from palaver.settings.cluster_rules import broken_cluster_rules, broken_record_rules, broken_secret_rules
@@ -285,16 +286,17 @@ def _broken_turn_user_rules(media: MediaSettings) -> Iterator[InvalidSetting]:
 
 def _broken_turn_rules(settings: Settings) -> Iterator[InvalidSetting]:
     turn, media = settings.turn, settings.media
-    if (advertised := split_host_and_port(turn.advertise)) is None:
+    if not is_turn_address(turn.advertise):
         yield invalid_value("turn.advertise", "host, host:port or :port", turn.advertise)
         return
     if not turn.enabled:
         return
-    path, port = ("turn.advertise", advertised[1]) if advertised[1] else ("turn.port", turn.port)
+    _, public_port = split_address(turn.advertise)
+    path, port = ("turn.advertise", public_port) if public_port else ("turn.port", turn.port)
     # Firefox then creates no connection at all, and Chromium ignores the server.
     if port in BLOCKED_PORTS or (0 < port < 1024 and port not in (53, 80, 443)):
         yield InvalidSetting((path,), f"{path} has port {port}, which browsers refuse for TURN: use 3478 or 443")
-    if advertised[1] and not turn.port:
+    if public_port and not turn.port:
         message = "a port in turn.advertise requires a fixed turn.port, to which the outside port is forwarded"
         yield InvalidSetting(("turn.advertise", "turn.port"), message)
     others = {"media.port": media.port} if media.embedded and media.engine != "aiortc" else {}

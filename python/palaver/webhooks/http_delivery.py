@@ -4,12 +4,12 @@ import re
 import time
 from collections import deque
 from collections.abc import Callable, Sequence
-from email.utils import parsedate_to_datetime
 from http import HTTPStatus
 from typing import Final
 
 from palaver.base.net.http_client import HttpClient
 from palaver.base.net.outgoing import RequestFailed
+from palaver.base.net.retry_after import parse_retry_after
 from palaver.base.text.shared_secrets import secret_variants
 from palaver.server.signature import sign, signature_headers
 from palaver.settings import WebhookSettings
@@ -128,7 +128,7 @@ class HttpEventSender(EventSender):
             return 0, str(error)
         retry_after = response.headers.get("Retry-After", "")
         if response.status in BUSY and (delay := parse_retry_after(retry_after, time.time())):
-            self._pause_until(max(self._paused_until, time.monotonic() + delay))
+            self._pause_until(max(self._paused_until, time.monotonic() + min(delay, MAX_RETRY_AFTER_SECONDS)))
         return response.status, "" if 200 <= response.status < 300 else response.status_text
 
 
@@ -139,17 +139,3 @@ def sign_with_variants(key: str, secret: str, body: bytes) -> list[str]:
 def queue_name(url: str) -> str:
     """Return the name of a receiver's queue in the journal. The password is omitted, so that a new one keeps the queue."""
     return re.sub(r"^(\w+://[^:/?#]*):[^/?#]*@", r"\1@", url)
-
-
-def parse_retry_after(retry_after: str, now: float) -> float:
-    """Return the delay that a Retry-After header requests, in seconds (RFC 9110 § 10.2.3), or 0 if the header is invalid.
-
-    `now` is in seconds since the Unix epoch.
-    """
-    try:
-        seconds = (
-            float(retry_after) if retry_after.isdecimal() else parsedate_to_datetime(retry_after).timestamp() - now
-        )
-    except ValueError, OverflowError:
-        return 0.0
-    return min(max(seconds, 0.0), MAX_RETRY_AFTER_SECONDS)

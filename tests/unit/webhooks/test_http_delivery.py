@@ -1,41 +1,40 @@
 import asyncio
+import time
 from contextlib import suppress
-from email.utils import formatdate
 from itertools import count
 from types import SimpleNamespace
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
+from aiohttp import web
+from aiohttp.test_utils import RawTestServer
 
 from harness.suite.waiting import TIMEOUT_SECONDS
 from palaver.settings import WebhookSettings
 from palaver.webhooks import delivery
-from palaver.webhooks.http_delivery import MAX_RETRY_AFTER_SECONDS, HttpEventSender, parse_retry_after
+from palaver.webhooks.http_delivery import MAX_RETRY_AFTER_SECONDS, HttpEventSender
 
 NOW = 1_800_000_000.0
 
 
 @pytest.mark.parametrize(
     ("retry_after", "seconds"),
-    [
-        ("120", 120),
-        (formatdate(NOW + 90, usegmt=True), 90),
-        (formatdate(NOW - 90, usegmt=True), 0),
-        ("999999999", MAX_RETRY_AFTER_SECONDS),
-        ("Fri, 31 Dec 9999 23:59:59 GMT", MAX_RETRY_AFTER_SECONDS),
-        ("", 0),
-        ("-5", 0),
-        ("soon", 0),
-    ],
+    [("120", 120), ("999999999", MAX_RETRY_AFTER_SECONDS), ("Fri, 31 Dec 9999 23:59:59 GMT", MAX_RETRY_AFTER_SECONDS)],
 )
-def test_webhook_sender_parses_the_retry_after_header(retry_after: str, seconds: float) -> None:
-    assert parse_retry_after(retry_after, NOW) == seconds
+async def test_webhook_sender_pauses_for_retry_after_up_to_a_limit(retry_after: str, seconds: float) -> None:
+    async def refuse(request: web.Request) -> web.Response:
+        return web.Response(status=503, headers={"Retry-After": retry_after})
 
+    async def body(number: int) -> bytes:
+        return b"{}"
 
-@given(st.text())
-def test_any_retry_after_value_gives_a_bounded_webhook_delay(retry_after: str) -> None:
-    assert 0 <= parse_retry_after(retry_after, NOW) <= MAX_RETRY_AFTER_SECONDS
+    async with RawTestServer(refuse) as receiver:
+        url = str(receiver.make_url("/"))
+        sender = HttpEventSender(
+            url=url, name="a", settings=WebhookSettings(), read_event=body, settle=lambda _: None, sign=lambda _: ["a"]
+        )
+        await sender._post(url, b"{}", "a")
+        assert sender._paused_until - time.monotonic() == pytest.approx(seconds, abs=TIMEOUT_SECONDS)
+        await sender._client.close()
 
 
 @pytest.mark.parametrize(

@@ -22,7 +22,7 @@ def thread_runnable_seconds(proc: Path = PROC) -> float:
 
 
 def usable_cores() -> int:
-    return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+    return os.process_cpu_count() or 1
 
 
 def available_cores(proc: Path = PROC) -> float:

@@ -4,6 +4,7 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from palaver.base.net.acceptor import BACKLOG
+from palaver.base.net.host_and_port import split_address
 from palaver.cli.doctor.check_target import CheckTarget
 from palaver.cli.doctor.finding import Finding, warning
 from palaver.cli.system_processes import proc_lines
@@ -16,7 +17,7 @@ async def check(target: CheckTarget) -> Iterable[Finding]:
     findings = [*check_backlog(_kernel_parameter("sys/net/core/somaxconn"))]
     gossip = target.running.report.gossip if target.running else ""
     if gossip:
-        port = int(gossip.rpartition(":")[2])
+        _, port = split_address(gossip)
         lost = sum(dropped_datagrams(proc_lines(table)[1:], port) for table in ("net/udp", "net/udp6"))
         findings += check_receive_buffer(lost, _kernel_parameter("sys/net/core/rmem_max"))
     return findings

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from types import MappingProxyType
 from typing import Any, Final
 
+from palaver.base.net.host_and_port import split_address
 from palaver.base.tasks import run_in_daemon_thread
 from palaver.cli.doctor.check_target import AdminQuery, CheckTarget
 from palaver.cli.doctor.cluster import (
@@ -150,8 +151,8 @@ async def _members_without_link(query: AdminQuery, *, has_joined: bool) -> dict[
 
 
 async def _is_reachable(advertised: str, seconds: float) -> bool:
-    host, _, port = advertised.rpartition(":")
-    return not port or await accepts_connection(host.strip("[]"), int(port), seconds)
+    host, port = split_address(advertised)
+    return not port or await accepts_connection(host, port, seconds)
 
 
 def check_membership(state: str) -> Iterator[Finding]:

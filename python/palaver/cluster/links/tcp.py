@@ -19,6 +19,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Final
 
+from palaver.base.net.host_and_port import split_address
 from palaver.cluster.links import admission
 from palaver.cluster.links.handshake import Greeting, HandshakeError, Handshaker, LinkConnection, configure_socket
 from palaver.cluster.links.identity_query import IdentityQueries
@@ -502,12 +503,11 @@ class Dialler:
         address = self._links.address_of(self._node)
         if address is None:
             raise ConnectionError("the member accepts no links, or has not announced an address yet")
-        host, _, port = address.rpartition(":")
-        host = host.strip("[]")
+        host, port = split_address(address)
         connection = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET)
         try:
             configure_socket(connection)
-            await asyncio.get_running_loop().sock_connect(connection, (host, int(port)))
+            await asyncio.get_running_loop().sock_connect(connection, (host, port))
             return await self._links.handshaker.connect(connection, self._node, link_id, is_outgoing=is_outgoing)
         except BaseException:
             connection.close()

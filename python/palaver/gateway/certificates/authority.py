@@ -5,7 +5,6 @@ import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
-from email.utils import parsedate_to_datetime
 from io import BytesIO
 from typing import Any, Final
 
@@ -22,6 +21,7 @@ from josepy.jwk import JWK, JWKEC
 
 from palaver.base.net.http_client import HttpResponse
 from palaver.base.net.outgoing import RequestFailed
+from palaver.base.net.retry_after import parse_retry_after
 from palaver.base.version import VERSION
 from palaver.gateway.certificates.causes import AuthorityError
 from palaver.gateway.certificates.schedule import HOUR, MAX_PAUSE
@@ -245,12 +245,7 @@ def _refusal(problem: Mapping[str, Any]) -> AuthorityError:
 
 
 def _retry_after(response: requests.Response) -> float:
-    """Return the header Retry-After in seconds, or 0."""
-    value = response.headers.get("Retry-After", "")
-    try:
-        return float(value) if value.isdecimal() else max(0.0, parsedate_to_datetime(value).timestamp() - time.time())
-    except ValueError, OverflowError:
-        return 0.0
+    return parse_retry_after(response.headers.get("Retry-After", ""), time.time())
 
 
 def _certificate_id(pem: bytes) -> str | None:

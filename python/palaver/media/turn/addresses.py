@@ -5,8 +5,9 @@ from collections.abc import Sequence
 from typing import Final
 from urllib.parse import urlsplit
 
+from palaver.base.net.host_and_port import split_address
 from palaver.settings import Settings
-from palaver.settings.addresses import can_bind, split_host_and_port, url_host
+from palaver.settings.addresses import can_bind, url_host
 
 Address = tuple[str, int]
 
@@ -19,7 +20,7 @@ def udp_urls(settings: Settings, port: int, public: Sequence[str], *, is_one_mac
 
     The gateway's name may belong to a proxy or to several machines, so the public addresses are preferred in these cases.
     """
-    host, public_port = split_host_and_port(settings.turn.advertise) or ("", 0)
+    host, public_port = split_address(settings.turn.advertise)
     if host:
         hosts = [host]
     elif public and not (is_one_machine and settings.serves_turn_over_tls):
@@ -38,11 +39,6 @@ def tls_urls(settings: Settings, gateway_port: int) -> tuple[str, ...]:
     url = urlsplit(settings.gateway.url)
     host, port = (url_host(url.hostname), url.port or 443) if url.hostname else (CLIENT_HOST, gateway_port)
     return (f"turns:{host}:{port}?transport=tcp",)
-
-
-def parse_addresses(texts: Sequence[str]) -> list[Address]:
-    """Parse addresses of the form `host:port`."""
-    return [(host.strip("[]"), int(port)) for host, _, port in (text.rpartition(":") for text in texts)]
 
 
 def route_to_local_engine(addresses: Sequence[Address]) -> dict[Address, Address]:

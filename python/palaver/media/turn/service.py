@@ -22,6 +22,7 @@ from typing import Final, NamedTuple
 import msgspec
 from msgspec import Struct
 
+from palaver.base.net.host_and_port import split_address
 from palaver.base.storage.disk_threads import on_disk
 from palaver.base.storage.documents import check_document, with_version
 from palaver.base.storage.private_file import read_private, write_private
@@ -35,7 +36,6 @@ from palaver.gateway.policy import normal_address
 from palaver.media.turn.addresses import (
     CLIENT_HOST,
     Address,
-    parse_addresses,
     route_to_local_engine,
     route_to_remote,
     tls_urls,
@@ -52,7 +52,7 @@ from palaver.rooms.rights import is_anonymous
 from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings
-from palaver.settings.addresses import host_addresses, split_host_and_port, url_host
+from palaver.settings.addresses import host_addresses, url_host
 
 log = logging.getLogger(__name__)
 
@@ -183,7 +183,7 @@ class TurnService:
         """Return this node's URLs for a program on its machine. The UDP port need not listen at the gateway's `host`."""
         if (turn := self.status) is None:
             return []
-        udp_host = turn.addresses[0].rpartition(":")[0] if turn.addresses else host
+        udp_host = url_host(split_address(turn.addresses[0])[0]) if turn.addresses else host
         return [url.replace(CLIENT_HOST, udp_host if url.startswith("turn:") else host) for url in turn.urls]
 
     def _find_substitute(self, host: str, home: ClusterNode | None, for_anonymous: bool) -> list[str]:
@@ -199,7 +199,7 @@ class TurnService:
             if is_one_machine:
                 urls = _fill_in(turn.urls, host)
             else:  # the client's host names another machine, and a certificate covers no IP address
-                address = turn.addresses[0].rpartition(":")[0] if turn.addresses else ""
+                address = url_host(split_address(turn.addresses[0])[0]) if turn.addresses else ""
                 usable = (url for url in turn.urls if url.startswith("turn:") or CLIENT_HOST not in url)
                 urls = _fill_in(usable, address)
             if urls:
@@ -290,7 +290,7 @@ class TurnService:
             return
         settings, port = self._live.tree, self._bound[0][1]
         is_one_machine = all(node.is_on_this_host for node in self._members.values())
-        _, public_port = split_host_and_port(settings.turn.advertise) or ("", 0)
+        _, public_port = split_address(settings.turn.advertise)
         addresses = (*((host, public_port or port) for host in public), *self._bound)
         self._udp = (
             udp_urls(settings, port, public, is_one_machine=is_one_machine),
@@ -306,16 +306,16 @@ class TurnService:
         engines: dict[Address, Address] = {}
         servers: dict[str, Address] = {}
         for node, _ in self._recent.values():
-            addresses = parse_addresses(node.status.engine_addresses)
+            addresses = [*map(split_address, node.status.engine_addresses)]
             is_local = node.is_on_this_host
             engines |= route_to_local_engine(addresses) if is_local else route_to_remote(addresses, node.gossip_host)
             if (turn := node.status.turn) is None:
                 continue
             if is_local:
                 servers[turn.id] = turn.local_address
-            elif addresses := parse_addresses(turn.addresses):
+            elif addresses := [*map(split_address, turn.addresses)]:
                 servers[turn.id] = next((own for own in addresses[::-1] if own[0] == node.gossip_host), addresses[0])
-        engines |= route_to_local_engine(parse_addresses(own_engine))
+        engines |= route_to_local_engine([*map(split_address, own_engine)])
         # Running calls keep sending to an address that their engine no longer announces.
         targets = {*engines.values()}
         former = [route for route in self._engines.items() if route[0] not in engines and route[1] in targets]

@@ -8,6 +8,8 @@ import re
 from collections.abc import Iterable, Sequence
 from typing import Final
 
+from palaver.base.net.host_and_port import split_address
+
 _MARK: Final = "a=x-palaver-local\r\n"
 _HIGHEST_HOST_PRIORITY: Final = 126 << 24 | 0xFFFFFF  # RFC 8445 § 5.1.2.1
 _CANDIDATE_LINES: Final = re.compile(r"(?:\r\na=candidate:[^\r]*)+")
@@ -38,7 +40,7 @@ def add_candidates(answer: str, addresses: Iterable[str]) -> str:
     """Return an answer with a further UDP candidate for each address (`host:port`) that the answer lacks."""
     lines = ""
     for number, address in enumerate(addresses):
-        host, _, port = address.rpartition(":")
-        if (candidate := f" {host.strip('[]')} {port} typ host") not in answer:
+        host, port = split_address(address)
+        if (candidate := f" {host} {port} typ host") not in answer:
             lines += f"\r\na=candidate:local{number} 1 udp {_HIGHEST_HOST_PRIORITY - (number << 8)}{candidate}"
     return answer.replace("\r\na=candidate:", f"{lines}\r\na=candidate:", 1)

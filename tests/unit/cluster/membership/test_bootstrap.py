@@ -56,7 +56,11 @@ def test_unresolvable_seed_host_name_is_skipped_and_reported() -> None:
     ("text", "seeds", "problem"),
     [
         ("http://x/\n192.0.2.7:1\n", [("192.0.2.7", 1)], "not 'http://x/'"),
-        ("file:more\n", [], "seed file:more: a seed is host:port or [IPv6]:port, not 'file:more'"),
+        (
+            "file:more\n",
+            [],
+            "seed file:more: a seed is host:port or [IPv6]:port, with a port from 1 to 65535, not 'file:more'",
+        ),
         (f"# {'ü' * 32_760}\n192.0.2.7:7000\n", [], "seeds: is larger than 65536 bytes"),
     ],
     ids=["a bad line does not cost the others", "it names no file", "what is too long is not read in part"],
