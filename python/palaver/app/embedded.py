@@ -4,6 +4,7 @@ import asyncio
 import logging
 import sys
 import threading
+import time
 import traceback
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import (
@@ -25,9 +26,11 @@ from palaver.app.login import log_in, warn_of_refused_origins
 from palaver.app.running_node import RunningNode
 from palaver.app.state_directory import Program, is_in_test, prepare_state_directory
 from palaver.errors import StartError
+from palaver.node.embedding import STANDALONE, Embedding
 from palaver.settings.embedded import EmbeddedSettings, GivenSettings
 
 if TYPE_CHECKING:
+    from palaver.app.web_workers import WebWorker
     from palaver.node import SignalingNode
     from palaver.node.engine_switch import EngineBuild
     from palaver.settings import Settings, Worker
@@ -52,14 +55,14 @@ def create_node(
     worker: Worker | None = None,
     engine_build: EngineBuild | None = None,
     *,
+    embedding: Embedding = STANDALONE,
     undo: AsyncExitStack | None = None,
-    retries_ports: bool = False,
-    requires_ports: bool = False,
+    web_worker: WebWorker | None = None,
 ) -> tuple[SignalingNode, RunningNode]:
     """Create a node with the methods and callbacks of an application, on the running loop. The node has not started yet.
 
-    The other arguments are those of SignalingNode. An App cannot be attached later, because the node's event journal must know
-    its receivers when it opens.
+    `web_worker` is set in a worker of a web server. The other arguments are those of SignalingNode. An App cannot be attached
+    later, because the node's event journal must know its receivers when it opens.
     """
     from palaver.app.local_admin import LocalAdmin
     from palaver.gateway.refusal import RefusalLog
@@ -107,22 +110,20 @@ def create_node(
     callbacks = ApplicationCallbacks(
         bind(app._join_callback, join_calls), bind(app._event_callback, event_calls), app._describe()
     )
-    node = SignalingNode(
-        settings,
-        source,
-        worker,
-        engine_build,
-        application=callbacks,
-        undo=undo,
-        retries_ports=retries_ports,
-        requires_ports=requires_ports,
-    )
-    admin = LocalAdmin(node)
-    running = RunningNode(node, admin)
-    node.on_start, node.on_close = start, close
+    embedding = embedding._replace(callbacks=callbacks, on_start=start, on_close=close)
     if app._login is not None and (authenticate := bind(partial(app._login.call, copy_context()), login_calls)):
-        warnings = RefusalLog(node.gateway.table.clock)  # the gateway's own log would raise a health issue
-        node.gateway.table.log_in = partial(log_in, node, running, authenticate, app._login_origins, warnings)
+        warnings = RefusalLog(time.monotonic)  # the gateway's own log would raise a health issue
+        embedding = embedding._replace(
+            log_in=lambda *request: log_in(node, running, authenticate, app._login_origins, warnings, *request)
+        )
+    if web_worker is not None:
+        embedding = embedding._replace(
+            on_start=lambda: web_worker.on_start(node, start),
+            reserve_port=lambda *address: web_worker.reserve(node, *address),
+        )
+    node: SignalingNode = SignalingNode(settings, source, worker, engine_build, embedding=embedding, undo=undo)
+    admin: LocalAdmin = LocalAdmin(node)
+    running: RunningNode = RunningNode(node, admin)
     app._register_methods(node.plane.router, running)
     return node, running
 
@@ -157,7 +158,13 @@ async def run_embedded(
     why_not_durable = _choose_state_directory(app, given, program, is_in_web_server=bool(frames))
     loaded = given.load()
     is_worker = not WORKER_MODULES.isdisjoint(frames) and "hypercorn.run" not in frames  # Hypercorn's master can serve
-    retries_ports = given.is_mounted or bool(frames) or require_ports
+    embedding = Embedding(
+        is_mounted=given.is_mounted,
+        why_not_durable=why_not_durable,
+        retries_ports=given.is_mounted or bool(frames) or require_ports,
+        requires_ports=require_ports,
+    )
+    web_worker = None
     async with AsyncExitStack() as stack:
         try:
             if is_worker:
@@ -165,17 +172,11 @@ async def run_embedded(
                 web_worker = WebWorker(frame and frame.f_locals.get("self"), stack.enter_context(ExitStack()))
                 given.worker, given.random_secret = await web_worker.claim(loaded), web_worker.secret.hex()
                 loaded = given.load()
-            node, running = await _create_with_lock(
-                app, loaded, given, retries_ports=retries_ports, requires_ports=require_ports
-            )
-            node.plane.rulings.why_not_durable = node.plane.register.why_not_durable = why_not_durable
-            if given.worker is not None and node.on_start is not None:
-                node.on_start = partial(web_worker.on_start, node, node.on_start)
-                node.ports.reserve = partial(web_worker.reserve, node)
+            node, running = await _create_with_lock(app, loaded, given, embedding, web_worker)
             serving = NodeTask(node)
             stack.push_async_callback(serving.stop)
             await serving.wait_until_started()
-            if is_worker:
+            if web_worker is not None:
                 await stack.enter_async_context(web_worker.serve(node))
         except OSError as error:
             raise StartError(f"the node cannot start: {error.strerror or error}") from error
@@ -205,7 +206,7 @@ def server_frames() -> dict[str, FrameType]:
 
 
 async def _create_with_lock(
-    app: App, settings: Settings, given: EmbeddedSettings, *, retries_ports: bool, requires_ports: bool
+    app: App, settings: Settings, given: EmbeddedSettings, embedding: Embedding, web_worker: WebWorker | None
 ) -> tuple[SignalingNode, RunningNode]:
     """Lock the state directory and create a node. After an error, nothing stays open."""
     from palaver.node.state_lock import StateLock
@@ -218,15 +219,8 @@ async def _create_with_lock(
         if lock is not None:
             undo.callback(lock.release, None)
         node, running = create_node(
-            app,
-            settings,
-            given.source,
-            given.worker,
-            undo=undo,
-            retries_ports=retries_ports,
-            requires_ports=requires_ports,
+            app, settings, given.source, given.worker, embedding=embedding, undo=undo, web_worker=web_worker
         )
-        node.gateway.is_mounted = given.is_mounted
         node.reserve_state_directory()
         undo.pop_all()
     return node, running

@@ -19,7 +19,7 @@ from palaver.base.net.platform import has_peer_closed
 from palaver.core import CoreError
 from palaver.errors import StartError
 from palaver.gateway.connection import WebSocketConnection, encode_dict
-from palaver.gateway.connection_table import ConnectionTable, HttpRequestHandler, RefusalReporter, Socket, log
+from palaver.gateway.connection_table import ConnectionTable, HttpRequestHandler, LogIn, RefusalReporter, Socket, log
 from palaver.gateway.counters import GatewayCounters
 from palaver.gateway.frames import MAX_REASON_BYTES
 from palaver.gateway.handshake import split_list
@@ -143,6 +143,8 @@ class ClientGateway:
         may_write: Callable[[], bool] | None = None,
         sends_keepalives: Callable[[], bool] = lambda: False,
         may_defer_routine: bool = False,
+        log_in: LogIn | None = None,
+        is_mounted: bool = False,
         ticket_secrets: int = -1,
     ) -> None:
         """Create a gateway that does not listen yet.
@@ -161,7 +163,7 @@ class ClientGateway:
         if handler is None:
             handler = QueueingMessageHandler()
             self._accept_queue = handler.accepted
-        self.is_mounted = False
+        self.is_mounted = is_mounted
         """Whether clients arrive through a web server, so that the gateway's own port is of no use to them."""
         self._page_ports: tuple[int, ...] = ()
         self._anonymous_origins = anonymous_origins
@@ -186,6 +188,7 @@ class ClientGateway:
             why_unavailable=why_unavailable or (lambda: None),
             sends_keepalives=sends_keepalives,
             may_defer_routine=may_defer_routine,
+            log_in=log_in or (lambda client, head, is_secure, scope: None),
         )
         self._receive = batch_receiver(handler)
         self._acceptor = Acceptor(

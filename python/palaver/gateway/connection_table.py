@@ -161,6 +161,10 @@ class HttpRequestHandler(Protocol):
         """
 
 
+type LogIn = Callable[[Any, bytes, bool, Mapping[str, Any]], None]
+"""Function that may give a new WebSocketConnection a `bearer` by the cookies in the head of its request."""
+
+
 @dataclass(kw_only=True, eq=False, repr=False)
 class ConnectionTable:
     """Shared state of all connections of a gateway. Bound to one event loop from `start` to `stop`."""
@@ -179,6 +183,7 @@ class ConnectionTable:
     """Function that returns why the node serves no request at any entrance, or None."""
     sends_keepalives: Callable[[], bool] = lambda: False
     """Function that returns whether quiet clients get keepalive notifications, which belong to the signaling protocol."""
+    log_in: LogIn = lambda client, head, is_secure, scope: None
     may_defer_routine: bool = False
     """Whether the handler speaks the node's protocols, whose routine requests may wait for the tick."""
 
@@ -203,8 +208,6 @@ class ConnectionTable:
         """Function that gets the time at each tick, for deadlines that are not in the wheel."""
         self.door: HttpRequestHandler | None = None
         self.pages: PageSource | None = None
-        self.log_in: Callable[[Any, bytes, bool, Mapping[str, Any]], None] = lambda client, head, is_secure, scope: None
-        """Function that may give a new WebSocketConnection a `bearer` by the cookies in the head of its request."""
         self.turn: TurnEntrance | None = None
         self.followers: list[ConnectionTable] = []
         """Other tables that get the same settings at a reload."""

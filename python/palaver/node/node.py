@@ -4,7 +4,7 @@ import asyncio
 import logging
 import signal
 import socket
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import AsyncExitStack, nullcontext
 from functools import partial
 from typing import TYPE_CHECKING, Final
@@ -16,6 +16,7 @@ from palaver.base.ticks import next_tick
 from palaver.errors import StartError
 from palaver.node.cluster_rooms import hand_over_vote
 from palaver.node.clustering import Clustering
+from palaver.node.embedding import STANDALONE, Embedding
 from palaver.node.engine_switch import EngineBuild
 from palaver.node.lifecycle import Close, Lifecycle, Start, Step
 from palaver.node.main_loop import MainLoop
@@ -25,7 +26,6 @@ from palaver.node.reload import ReloadContext
 from palaver.node.subsystems.runtime import Runtime
 from palaver.node.wiring import create_parts
 from palaver.settings import Settings, Worker
-from palaver.webhooks.callbacks import ApplicationCallbacks
 
 if TYPE_CHECKING:
     from palaver.media import EmbeddedMediaNode
@@ -56,22 +56,18 @@ class SignalingNode:
         worker: Worker | None = None,
         engine_build: EngineBuild | None = None,
         *,
-        application: ApplicationCallbacks | None = None,
+        embedding: Embedding = STANDALONE,
         undo: AsyncExitStack | None = None,
-        retries_ports: bool = False,
-        requires_ports: bool = False,
     ) -> None:
         """Create a node that has not started yet.
 
         `source` loads the settings for a `reload`. It is called in a thread and raises SettingsError. `worker` is set
         for one of several workers on a port. In this case, pass the result of `worker_settings` as settings. With an
         `engine_build`, the node starts with aiortc and switches to the native media engine after that build.
-        A node with an `application` always has an `admin_api`. A process that outlives an error of this constructor must pass
-        `undo`, and close that stack after an error. With `retries_ports`, the node keeps trying ports that are taken,
-        and starts without them unless `requires_ports`.
+        A process that outlives an error of this constructor must pass `undo`, and close that stack after an error.
         """
-        runtime = Runtime(settings, worker, retries_ports=retries_ports, requires_ports=requires_ports)
-        parts = self._parts = create_parts(runtime, engine_build, application, undo or AsyncExitStack())
+        runtime = Runtime(settings, worker, embedding)
+        parts = self._parts = create_parts(runtime, engine_build, undo or AsyncExitStack())
         self._operations = operations = Operations(parts, source)
         self._clustering = Clustering(parts, operations.admin.handle_request)
         subsystems = (*vars(parts).values(), operations, self._clustering)
@@ -87,10 +83,6 @@ class SignalingNode:
         self.reloader, self.lag, self.load = operations.reloader, runtime.lag, runtime.load
         self.started = asyncio.Event()
         """Event that is set when `start` has succeeded."""
-        self.on_start: Callable[[], Awaitable[None]] | None = None
-        """Function that `start` awaits before it binds a port."""
-        self.on_close: Callable[[], Awaitable[None]] | None = None
-        """Function that `close` awaits after the last call of the application, while the admin API still works."""
         self.on_restart_needed: Callable[[], None] = lambda: None
         """Function that is called when this node is displaced for good, so that only a new SignalingNode can join again."""
         self._standby: asyncio.Task[None] | None = None
@@ -151,8 +143,8 @@ class SignalingNode:
             if self._is_closed:
                 raise StartError("a closed node cannot start again: create a new one")
             await self._lifecycle.start(Start.CLAIM)
-            if self.on_start is not None:
-                await self.on_start()
+            if (on_start := self._parts.runtime.embedding.on_start) is not None:
+                await on_start()
             await self._lifecycle.start(Start.PREPARE)
             has_twin = self.cluster is not None and await self.cluster.find_twin()
             with self.gateway.holding_clients():  # a restarted node would refuse them until it has read its state
@@ -176,8 +168,8 @@ class SignalingNode:
         if self.cluster is not None:
             yield Step(Start.RUN, "displacement", partial(self._give_way_to_twin, self.cluster))
         yield Step(Close.REFUSE, "standby", lambda: cancel_and_wait(self._standby))
-        if self.on_close is not None:
-            yield Step(Close.END_APPLICATION, "application", self.on_close)
+        if (on_close := self._parts.runtime.embedding.on_close) is not None:
+            yield Step(Close.END_APPLICATION, "application", on_close)
 
     async def _start_rooms(self) -> None:
         """Start all that a copy of a running node must not do: the membership, rooms, and deliveries of events and files."""

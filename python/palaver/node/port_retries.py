@@ -11,6 +11,7 @@ from palaver.base.net.acceptor import BACKLOG
 from palaver.base.net.listening import explain_bind_error, listen, open_datagram_sockets
 from palaver.base.tasks import TaskSet, cancel_and_wait
 from palaver.errors import StartError
+from palaver.node.embedding import PortReservation
 from palaver.node.health import HealthIssue
 
 log = logging.getLogger(__name__)
@@ -28,12 +29,13 @@ class PortRetries:
     node has started. Call `close` before any part of the node closes.
     """
 
-    def __init__(self, tasks: TaskSet, *, is_enabled: bool, fails_start: bool = False) -> None:
+    def __init__(
+        self, tasks: TaskSet, *, is_enabled: bool, fails_start: bool = False, reserve: PortReservation | None = None
+    ) -> None:
         self.is_enabled, self._fails_start = is_enabled, fails_start
         self.errors: dict[str, str] = {}
         """Reason why each missing port is not open."""
-        self.reserve: Callable[[str, str, int], Awaitable[None]] | None = None
-        """Function of group, host and port that raises StartError unless this process may share the port (SO_REUSEPORT)."""
+        self._reserve = reserve
         self.may_retry = asyncio.Event()
         """Event that the node sets at the end of its start, with which no attempt may interleave."""
         self._tasks = tasks
@@ -61,10 +63,10 @@ class PortRetries:
         """Return listeners at a TCP port. If it is taken, return some at a free port; `on_late` later gets the right ones."""
 
         async def bind(port: int) -> list[socket.socket]:
-            if port and self.reserve is not None:
-                await self.reserve(group, host, port)
+            if port and self._reserve is not None:
+                await self._reserve(group, host, port)
             try:
-                return await listen(host, port, backlog=BACKLOG, shared=bool(port and self.reserve))
+                return await listen(host, port, backlog=BACKLOG, shared=bool(port and self._reserve))
             except OSError as error:
                 raise StartError(explain_bind_error(group, host, port, error)) from error
 

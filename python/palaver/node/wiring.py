@@ -15,23 +15,20 @@ from palaver.node.subsystems.runtime import Runtime
 from palaver.node.subsystems.signaling import Signaling
 from palaver.node.subsystems.storage import Storage
 from palaver.recording.recorders import missing_packages
-from palaver.webhooks.callbacks import ApplicationCallbacks
 
 
-def create_parts(
-    runtime: Runtime, engine_build: EngineBuild | None, application: ApplicationCallbacks | None, undo: AsyncExitStack
-) -> NodeParts:
+def create_parts(runtime: Runtime, engine_build: EngineBuild | None, undo: AsyncExitStack) -> NodeParts:
     """Create the subsystems and lock the state directory, without serving yet. Raises StartError and SettingsError.
 
     `undo` receives the calls that free the subsystems, for the case that a later one raises.
     """
     if problem := missing_packages(runtime.live.recording):
         raise StartError(problem)
-    storage = Storage(runtime, application, undo)
+    storage = Storage(runtime, undo)
     engines = EngineStarter(
         runtime.live, runtime.name, runtime.worker, runtime.ports, undo, is_being_built=engine_build is not None
     )
-    signaling = Signaling(runtime, storage, engines, application, undo)
+    signaling = Signaling(runtime, storage, engines, undo)
     events = Events(runtime, storage, signaling)
     media = Media(runtime, signaling, engines, engine_build)
     clients = Clients(runtime, signaling, media)

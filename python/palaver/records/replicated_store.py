@@ -72,8 +72,6 @@ class ReplicatedStore[R: ReplicatedRecord](ABC):
         self._committing: list[list[R]] = []
         """Records of the local changes that are being written. `catch_up` may read them before the change has ended."""
         self._swept_at = -math.inf
-        self.why_not_durable = ""
-        """Reason for refusing local changes, if the storage would lose them at a restart."""
         self.on_local_change: Callable[[list[R]], None] = lambda records: None
         """Callback for the records that this node has changed, once they are in force."""
         self.has_others: Callable[[], bool] = lambda: False
@@ -115,8 +113,8 @@ class ReplicatedStore[R: ReplicatedRecord](ABC):
 
     def _commit(self, records: list[R], failure: str) -> Change[None]:
         """Write, apply and replicate a local change. If the write fails, raise ProtocolError with the text `failure`."""
-        if self.why_not_durable:
-            raise ProtocolError("unavailable", f"{failure}: {self.why_not_durable}")
+        if self.writes.why_not_durable:
+            raise ProtocolError("unavailable", f"{failure}: {self.writes.why_not_durable}")
         self._committing.append(records)
         try:
             yield self._prepare_write(records)

@@ -49,8 +49,10 @@ class WriteQueue:
     Without a `writer`, writes run at once, which suits a storage in memory.
     """
 
-    def __init__(self, writer: DiskWriter | None = None) -> None:
+    def __init__(self, writer: DiskWriter | None = None, why_not_durable: str = "") -> None:
         self.writer = writer
+        self.why_not_durable = why_not_durable
+        """Reason for refusing local changes, if the storage would lose them at a restart."""
         self._waiting: deque[tuple[Callable[[], Change[Any]], ResultFuture | None]] = deque()
         self._is_busy = False
         self._writing: ResultFuture | None = None

@@ -121,6 +121,7 @@ class SignalingPlane:
         expects_media: bool = False,
         turns: TurnScheduler | None = None,
         disk_writer: DiskWriter | None = None,
+        why_not_durable: str = "",
     ) -> None:
         """Create the components that handle client messages, and connect them.
 
@@ -167,7 +168,7 @@ class SignalingPlane:
         self.sessions.leave_listeners.append(self.anonymous.remove_seat)
         self.sessions.close_listeners.append(self.anonymous.remove_room)
         self.sessions.on_handed_over = self.anonymous.remove_room
-        self.writes = WriteQueue(disk_writer)
+        self.writes = WriteQueue(disk_writer, why_not_durable)
         self.rulings = BanStore(ledger, live, self.writes, clock)
         self.rulings.retire_expired(wall())
         self.register = ReplicatedEntryStore(getattr(ledger, "entries", None), live, wall, self.writes, clock)

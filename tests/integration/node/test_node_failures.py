@@ -18,6 +18,7 @@ from harness.suite.waiting import wait_until
 from palaver.errors import StartError
 from palaver.node import SignalingNode
 from palaver.node.agents import AgentDispatcher
+from palaver.node.embedding import Embedding
 from palaver.node.load_sampler import LoadSampler
 from palaver.node.state_lock import StateLock
 from palaver.settings import Settings
@@ -152,8 +153,10 @@ async def test_failed_start_raises_its_own_error_and_closes_the_node_for_good(
         raise OSError("broken")
 
     async with running_node(media={"embedded": False}) as other:
-        node = SignalingNode(node_settings(state_dir=str(tmp_path), http={"port": other.node.http_address[1]}))
-        node.on_close = fail
+        node = SignalingNode(
+            node_settings(state_dir=str(tmp_path), http={"port": other.node.http_address[1]}),
+            embedding=Embedding(on_close=fail),
+        )
         with pytest.raises(StartError, match=str(other.node.http_address[1])):
             await node.start()
     assert not node.gateway.is_serving

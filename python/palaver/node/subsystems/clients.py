@@ -41,6 +41,8 @@ class Clients:
             may_write=None if rooms is None else rooms.forwarding.may_write,
             sends_keepalives=lambda: not plane.sessions.faults.active,  # they would hide a partition
             may_defer_routine=True,
+            log_in=runtime.embedding.log_in,
+            is_mounted=runtime.embedding.is_mounted,
             ticket_secrets=-1 if worker is None else worker.ticket_secrets,
         )
         self.certificates: CertificateManager | None = None

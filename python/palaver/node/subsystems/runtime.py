@@ -9,6 +9,7 @@ from palaver.base.ticks import TICK_SECONDS
 from palaver.cluster.membership.identity import node_name
 from palaver.node.app_calls import AppCalls
 from palaver.node.drain import DrainState
+from palaver.node.embedding import Embedding
 from palaver.node.health import HealthReport
 from palaver.node.lifecycle import Close, Step, log_failure
 from palaver.node.overload import OverloadMonitor
@@ -54,13 +55,18 @@ class StopRequest:
 class Runtime:
     """Components that depend on nothing but the settings. See `SignalingNode` for the arguments."""
 
-    def __init__(self, settings: Settings, worker: Worker | None, *, retries_ports: bool, requires_ports: bool) -> None:
+    def __init__(self, settings: Settings, worker: Worker | None, embedding: Embedding) -> None:
         self.live = LiveSettings(settings)
-        self.worker = worker
+        self.worker, self.embedding = worker, embedding
         self.name = node_name(settings)
         self.tasks = TaskSet(log_failure)
         self.app_calls = AppCalls()
-        self.ports = PortRetries(TaskSet(log_failure), is_enabled=retries_ports, fails_start=requires_ports)
+        self.ports = PortRetries(
+            TaskSet(log_failure),
+            is_enabled=embedding.retries_ports,
+            fails_start=embedding.requires_ports,
+            reserve=embedding.reserve_port,
+        )
         self.lag, self.pacer = LoopLag(TICK_SECONDS), TickPacer()
         self.load, self.overload = LoadMeter(), OverloadMonitor()
         self.health = HealthReport()

@@ -32,7 +32,6 @@ from palaver.records.ledger import SqliteBanStorage
 from palaver.rooms.turns import TurnScheduler
 from palaver.signaling.plane import RandomBytePool, SignalingPlane
 from palaver.signaling.ports import MediaNode
-from palaver.webhooks.callbacks import ApplicationCallbacks
 from palaver.webhooks.join_authorizer import JoinAuthorizer
 
 log = logging.getLogger(__name__)
@@ -44,16 +43,10 @@ CATCH_UP_SECONDS: Final = 0.25
 class Signaling:
     """Signaling layer with all that it asks. `rooms`, `cluster`, `other_nodes` and `gate` exist only in a cluster."""
 
-    def __init__(
-        self,
-        runtime: Runtime,
-        storage: Storage,
-        engines: EngineStarter,
-        application: ApplicationCallbacks | None,
-        undo: AsyncExitStack,
-    ) -> None:
+    def __init__(self, runtime: Runtime, storage: Storage, engines: EngineStarter, undo: AsyncExitStack) -> None:
         self._runtime, self._storage = runtime, storage
         live, settings, name, worker = runtime.live, runtime.live.tree, runtime.name, runtime.worker
+        application = runtime.embedding.callbacks
         self.join_authorizer = JoinAuthorizer(lambda: live.auth, None if application is None else application.on_join)
         self.key_sets = KeySets(settings.auth)
         self.spans = BackgroundSpanExporter(settings.tracing, name) if settings.tracing.endpoint else None
@@ -105,6 +98,7 @@ class Signaling:
             media=self.media_nodes,
             ledger=storage.ledger,
             disk_writer=storage.ledger_writer,
+            why_not_durable=runtime.embedding.why_not_durable,
             clock=time.monotonic,
             wall=time.time,
             entropy=RandomBytePool().__call__,  # a bound method is faster to call than an object

@@ -16,15 +16,14 @@ from palaver.records.ledger import MemoryBanStorage, SqliteBanStorage
 from palaver.records.ledger.writer import LedgerWriter
 from palaver.settings import rulings_file
 from palaver.settings.workers import machine_directory
-from palaver.webhooks.callbacks import ApplicationCallbacks
 
 
 class Storage:
     """Stored state of a node. The constructor locks the state directory, and opens the databases in it."""
 
-    def __init__(self, runtime: Runtime, application: ApplicationCallbacks | None, undo: AsyncExitStack) -> None:
+    def __init__(self, runtime: Runtime, undo: AsyncExitStack) -> None:
         live, settings, worker = runtime.live, runtime.live.tree, runtime.worker
-        state_dir = settings.node.state_dir
+        state_dir, application = settings.node.state_dir, runtime.embedding.callbacks
         self.lock = StateLock.of(Path(state_dir)) if state_dir else None
         self.disks = DiskWatch(
             machine_directory(settings, worker) if state_dir else None, lambda: live.tree.recording.folder
