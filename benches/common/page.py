@@ -20,7 +20,7 @@ from importlib import import_module
 from pathlib import Path
 from typing import Final, NamedTuple, Protocol
 
-from palaver.base import version
+import palaver
 
 ROOT = Path(__file__).parents[2]
 BENCHMARK_PAGES: Final = (
@@ -43,7 +43,7 @@ def commit(name: str = "HEAD") -> str:
 
 def source() -> str:
     """Return the commit that is measured, or the release if this is an unpacked archive."""
-    return f"commit {commit()}" if (ROOT / ".git").exists() else f"release {version.VERSION}"
+    return f"commit {commit()}" if (ROOT / ".git").exists() else f"release {palaver.__version__}"
 
 
 def machine() -> str:
@@ -63,7 +63,9 @@ def has_debug_build() -> bool:
     for library in ("palaver.core._native", "palaver.media._engine"):
         with suppress(ImportError):  # an installation may lack the media engine
             import_module(library)
-    return version.debug_build_warning() is not None
+    from palaver.base.version import debug_build_warning  # here, because another release's Python imports this module
+
+    return debug_build_warning() is not None
 
 
 def other_processes_share(began: float, busy: float) -> float:

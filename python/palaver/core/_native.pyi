@@ -1412,7 +1412,7 @@ class LoadRun:
         """Return whether ``finish`` would return immediately."""
 
     def finish(self) -> dict[str, Any]:
-        """Wait for the end and return the report (see ``palaver.cli.bench.load_test.Report``).
+        """Wait for the end and return the report (see ``palaver.cli.bench.load_test.LoadGeneratorReport``).
 
         Raise OSError if the kernel refuses an operation, and ArgumentError if called again.
         """

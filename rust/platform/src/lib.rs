@@ -1,5 +1,5 @@
 //! System calls that only Linux has, and their fallbacks for other POSIX systems, such as macOS. No other crate of the product
-//! depends on the operating system. `palaver.net.platform` does the same for Python.
+//! depends on the operating system. `palaver.base.net.platform` does the same for Python.
 //!
 //! | purpose | Linux | fallback |
 //! |---|---|---|

@@ -1,6 +1,6 @@
-//! Replication of a chat message of the fast path, as `ReplicatedEvents` of `palaver/sharing/wire.py` with one event.
+//! Replication of a chat message of the fast path, as `ReplicatedEvents` of `palaver/cluster/rooms/wire.py` with one event.
 //!
-//! Nodes of all releases can read that message in Python. `tests/unit/sharing/test_client_links.py` compares the codecs.
+//! Nodes of all releases can read that message in Python. `tests/unit/cluster/rooms/test_client_links.py` compares the codecs.
 
 use crate::fast_path_parser::{Encoding, FastPathParser};
 use crate::frame_writer::MessageEncoder;
@@ -8,7 +8,7 @@ use crate::msgpack::MsgpackCursor;
 
 /// Start of the message: an array of eight elements, and its tag.
 const START: &[u8] = b"\x98\xaaEventsCopy";
-/// Start of an `EventRecord` of `palaver/sharing/replica/snapshot.py`: an array of five elements, the event's name, and nil for all recipients.
+/// Start of an `EventRecord` of `palaver/cluster/rooms/replica/snapshot.py`: an array of five elements, the event's name, and nil for all recipients.
 const EVENT_START: &[u8] = b"\x95\xa7message\xc0";
 /// Empty fields for the webhook events that have been added and delivered.
 const NO_WEBHOOKS: &[u8] = b"\x80\x90";

@@ -1,6 +1,6 @@
-//! Replication of a new peer-to-peer connection, as `ReplicatedPeerConnection` of `palaver/sharing/wire.py`.
+//! Replication of a new peer-to-peer connection, as `ReplicatedPeerConnection` of `palaver/cluster/rooms/wire.py`.
 //!
-//! Nodes of all releases can read that message in Python. `tests/unit/sharing/test_call_set_up_costs.py` compares the codecs.
+//! Nodes of all releases can read that message in Python. `tests/unit/cluster/rooms/test_call_set_up_costs.py` compares the codecs.
 
 use crate::OfferAnswer;
 use crate::chat_replication::{ARRAY_OF_THREE, BINARY, TEXT, write};
@@ -10,7 +10,7 @@ use crate::msgpack::MsgpackCursor;
 
 /// Start of the message: an array of four elements, and its tag.
 const START: &[u8] = b"\x94\xa8LinkCopy";
-/// Start of a `PeerConnectionRecord` of `palaver/sharing/replica/snapshot.py` without the fields that have defaults.
+/// Start of a `PeerConnectionRecord` of `palaver/cluster/rooms/replica/snapshot.py` without the fields that have defaults.
 const ARRAY_OF_FIVE: u8 = 0x95;
 /// Empty fields for ICE restarts and early candidates.
 const NO_ICE_STATE: &[u8] = b"\x90\x80";

@@ -2,7 +2,7 @@
 //! relayed events for a room's replica.
 //!
 //! Messages with relayed events start with a byte that no MessagePack array starts with. The other two are `MessagesFromClient` and
-//! `FramesToClient` of `palaver/sharing/wire.py` as MessagePack arrays; a test in `tests/unit/sharing` compares the codecs.
+//! `FramesToClient` of `palaver/cluster/rooms/wire.py` as MessagePack arrays; a test in `tests/unit/cluster/rooms` compares the codecs.
 
 use crate::fast_path_parser::{Encoding, FastPathParser};
 use crate::frame_writer::MessageEncoder;

@@ -1,4 +1,4 @@
-//! Division of an SDP into its session part and its media sections (RFC 8866 § 5), for `palaver/sdp/text.py`.
+//! Division of an SDP into its session part and its media sections (RFC 8866 § 5), for `palaver/protocol/sdp/text.py`.
 //!
 //! Lines may end with CR LF or LF, and blanks at the end of a line are ignored. The results have CR LF *before* each line, so that a
 //! search for a line's beginning needs no special case for the first line.

@@ -134,7 +134,7 @@ def test_cli_exits_with_code_2_on_invalid_arguments(arguments: list[str]) -> Non
 
 def test_cli_help_imports_no_heavy_modules() -> None:
     code = (
-        "import sys; from palaver.cli.app import build; build();"
+        "import sys; from palaver.cli.app import build_app; build_app();"
         "print([name for name in ('rich', 'msgspec', 'uvloop', 'aiortc', 'aiohttp', 'jwt', 'structlog')"
         " if name in sys.modules])"
     )

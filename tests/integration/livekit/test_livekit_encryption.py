@@ -35,7 +35,7 @@ def published_mids(node: RunningNode) -> list[str | None]:
 async def test_only_livekit_clients_with_the_e2ee_key_decode_the_audio_video_and_data_of_a_publisher(
     node: RunningNode, caplog: pytest.LogCaptureFixture
 ) -> None:
-    caplog.set_level(logging.INFO, "palaver.doors.whip")
+    caplog.set_level(logging.INFO, "palaver.doors.media_session")
     async with python_client() as lena, python_client(True) as max, python_client() as eve, ours(node, "otto") as otto:
         await asyncio.gather(
             join(eve, node, "eve"),

@@ -6,14 +6,14 @@ import subprocess
 import sys
 
 WATCH = """
-from palaver.cli.columns import Columns
-from palaver.cli.view import View, watch
+from palaver.cli.columns import TableLayout
+from palaver.cli.view import TableView, watch
 
 looks = iter(("first", "second"))
 
 def look():
     try:
-        return View(None, Columns(("look",), frozenset(), ()), [(next(looks),)])
+        return TableView(None, TableLayout(("look",), frozenset(), ()), [(next(looks),)])
     except StopIteration:
         raise KeyboardInterrupt
 

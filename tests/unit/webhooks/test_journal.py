@@ -134,11 +134,12 @@ def test_acknowledged_event_journal_records_survive_a_kill(tmp_path: Path) -> No
     endless = f"""
 import itertools
 from pathlib import Path
+from palaver.rooms.observer import RoomIncarnation
+from palaver.webhooks.event_encoder import JournalRecord
 from palaver.webhooks.journal import Journal
-from palaver.webhooks.event_encoder import Life, JournalRecord
 journal = Journal(Path({str(path)!r}), {URLS!r}, 100000)
 for number in itertools.count(1):
-    journal.write([JournalRecord(number, Life("RM_a", "room", 1, number), 0.0, b"{{}}")], [])
+    journal.write([JournalRecord(number, RoomIncarnation("RM_a", "room", 1, number), 0.0, b"{{}}")], [])
     print(number, flush=True)
 """
     with subprocess.Popen([sys.executable, "-c", endless], stdout=subprocess.PIPE, text=True) as writer:

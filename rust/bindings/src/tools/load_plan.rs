@@ -1,4 +1,4 @@
-//! Conversion of a load plan from the attributes of `palaver.bench.plan.Plan`.
+//! Conversion of a load plan from the attributes of `palaver.cli.bench.plan.Plan`.
 
 use std::borrow::Cow;
 use std::net::{IpAddr, SocketAddr};

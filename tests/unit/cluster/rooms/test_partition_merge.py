@@ -428,7 +428,7 @@ def test_handover_to_a_node_that_also_owns_the_room_merges_both() -> None:
     here = cluster.enter_at("a", "here")
     elsewhere.enter("first", room="another")  # chance gives the same ids in the same order
     elsewhere.enter("there")
-    other = msgspec.msgpack.encode(replica.take(elsewhere.plane.sessions.rooms["room"]))
+    other = msgspec.msgpack.encode(replica.take_snapshot(elsewhere.plane.sessions.rooms["room"]))
     owner = cluster.nodes[cluster.owner()]
     (drains,) = owner.router.roster.members
     owner.router.replicas.store(drains, msgspec.msgpack.decode(other, type=replica.Snapshot), 1, "")

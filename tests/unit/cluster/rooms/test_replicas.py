@@ -133,7 +133,7 @@ def copy_is_whole(cluster: Cluster) -> None:
     """What the successor has is what the owner has."""
     room = cluster.nodes[cluster.owner()].plane.sessions.rooms["room"]
     known = cluster.nodes[cluster.successor()].router.replicas["room"].snapshot()
-    whole = msgspec.msgpack.decode(msgspec.msgpack.encode(replica.take(room)), type=replica.Snapshot)
+    whole = msgspec.msgpack.decode(msgspec.msgpack.encode(replica.take_snapshot(room)), type=replica.Snapshot)
     assert [settled(each) for each in known.participants] == [settled(each) for each in whole.participants]
     assert {each.key: each for each in known.connections} == {each.key: each for each in whole.connections}
     assert known.messages == whole.messages

@@ -185,7 +185,7 @@ def test_successor_node_restored_from_a_room_snapshot_gives_the_same_replies_as_
 
 def test_room_snapshot_with_extra_fields_of_a_later_release_can_be_decoded(stage: Stage) -> None:
     stage.enter("alice")
-    known = replica.take(stage.plane.sessions.rooms["room"])
+    known = replica.take_snapshot(stage.plane.sessions.rooms["room"])
     later = [*msgspec.msgpack.decode(msgspec.msgpack.encode(known)), "what this release does not know"]
     again = msgspec.msgpack.decode(msgspec.msgpack.encode(later), type=replica.Snapshot)
     assert again.participants[0].identity == "alice"
@@ -197,7 +197,7 @@ def test_room_can_be_taken_over_although_its_event_log_has_kinds_of_a_later_rele
     missed = alice.seq
     for name in ("one", "two", "three"):
         alice.call("updateRoom", attributes={"slide": name})
-    known = replica.take(stage.plane.sessions.rooms["room"])
+    known = replica.take_snapshot(stage.plane.sessions.rooms["room"])
     strange = replace(known.events[-2], kind="somethingNew")
     successor = make_plane(stage)
     continue_room(successor, replace(known, events=[*known.events[:-2], strange, known.events[-1]]), 0.0)
