@@ -177,7 +177,7 @@ export class Palaver extends Emitter<ClientEvents> {
   readonly #ended = new Promise<never>((_, reject) => (this.#rejectEnded = reject));
   readonly #credentials = new Credentials(this.#ended);
 
-  /** `url` is the gateway's address, `wss://…/v1` or `https://…/v1`. The option `WebSocket` replaces the global class, as in Node 20. */
+  /** `url` is the gateway's address, `wss://…/v1` or `https://…/v1`. The option `WebSocket` replaces the global class. */
   constructor(url: string, { WebSocket }: { WebSocket?: SocketClass | undefined } = {}) {
     super();
     this.#WebSocket = WebSocket;
@@ -371,7 +371,7 @@ export class Palaver extends Emitter<ClientEvents> {
     const isFirst = this.state === "idle" || (this.state === "open" && verb === "join");
     if (!isFirst) throw new PalaverError(`${verb} may be called once, even if it fails: create a new client`, "wrong_state");
     if (!this.#WebSocket && !globalThis.WebSocket)
-      throw new PalaverError("no WebSocket here: take Node 22, or give a class, new Palaver(url, { WebSocket })", "unsupported");
+      throw new PalaverError("no WebSocket here: take Node 26, or give a class, new Palaver(url, { WebSocket })", "unsupported");
     this.#credentials.set(token);
     this.#watchPage("addEventListener");
     this.#setState("connecting");

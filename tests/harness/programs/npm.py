@@ -17,17 +17,14 @@ needs_npm = pytest.mark.skipif(shutil.which("npm") is None, reason="npm is not i
 
 @cache
 def node_command() -> tuple[str, ...]:
-    """Return the command for Node with a global WebSocket, which Node 20 has behind a flag. Empty if there is none."""
+    """Return the command for Node. Empty if there is none of version 26 or later."""
     if (node := shutil.which("node")) is None:
         return ()
-    said = subprocess.run([node, "--version"], capture_output=True, text=True, check=True).stdout
-    major, minor = map(int, re.findall(r"\d+", said)[:2])
-    if major >= 22:
-        return (node,)
-    return (node, "--no-warnings", "--experimental-websocket") if (major, minor) >= (20, 10) else ()
+    version = subprocess.run([node, "--version"], capture_output=True, text=True, check=True).stdout
+    return (node,) if int(re.findall(r"\d+", version)[0]) >= 26 else ()
 
 
-needs_websocket = pytest.mark.skipif(not node_command(), reason="there is no Node of version 20.10 or above")
+needs_websocket = pytest.mark.skipif(not node_command(), reason="there is no Node of version 26 or above")
 
 
 def run(*command: str | Path, cwd: Path) -> str:
