@@ -35,8 +35,11 @@ engine: $(VENV)/.node ## build the native media engine, which `make run` otherwi
 
 tools: $(VENV)/.tools # install a debug build of Palaver, and the tools for tests and checks
 
-INSTALL = $(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { echo "palaver needs Python 3.11 or newer: make PYTHON=python3.12 setup"; exit 1; }; \
-	$(PYTHON) tools/install.py $(VENV)
+REQUIRE_PYTHON = $(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 14))' || { \
+	echo "palaver needs Python 3.14 or newer: make PYTHON=python3.14 $(MAKECMDGOALS)"; \
+	echo "If your system has none: micromamba create -y -p ~/python -c conda-forge python=3.14, and then PYTHON=~/python/bin/python"; \
+	exit 1; }
+INSTALL = $(REQUIRE_PYTHON); $(PYTHON) tools/install.py $(VENV)
 # Options of install.py for the prerequisites that have changed: the packages of kind $(1), the native core of kind $(2).
 outdated = $(if $(filter $(PACKAGE_LISTS),$?),--packages $(1)) $(if $(filter-out $(PACKAGE_LISTS),$?),--core $(2))
 
@@ -51,7 +54,7 @@ $(VENV)/.whole: pyproject.toml $(RUST_SOURCES)
 	@touch $(VENV)/.node $@
 
 $(VENV)/.release: $(PACKAGE_LISTS) $(RUST_SOURCES) # also the packages and the media clients of the benchmarks
-	@$(PYTHON) benches/targets.py $(MAKECMDGOALS)
+	@$(REQUIRE_PYTHON); $(PYTHON) benches/targets.py $(MAKECMDGOALS)
 	@$(INSTALL) $(call outdated,tools,callers)
 	@touch $(VENV)/.node $(VENV)/.whole $@
 
@@ -87,7 +90,7 @@ CHECK_PYTHON := $(if $(ONLY_HELP),$(PYTHON),$(BIN)/python)
 release-check: $(CHECK_TOOLS) $(if $(ONLY_HELP),,$(VENV)/.dist) ## test the wheels, the installation, the containers and the upgrade (ARGS=--help)
 	@$(CHECK_PYTHON) -m tools.release_check $(ARGS)
 
-container: wheel ## build a container image from Debian packages, without a base image (needs root, buildah, mmdebstrap)
+container: wheel ## build a container image from Debian packages, without a base image (needs root, buildah, mmdebstrap, micromamba)
 	sh deploy/container/build.sh dist $(ARGS)
 
 # The quick tests install nothing, so their npm packages are part of the set-up.

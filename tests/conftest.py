@@ -1,12 +1,10 @@
 """Settings and fixtures of all tests: Hypothesis with a seed and no time limits, Ctrl-C, logging, and a disk that can fail."""
 
-import ast
 import gc
 import logging
 import signal
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 import pytest
 import pytest_timeout
@@ -31,33 +29,14 @@ settings.load_profile("brief")
 # Ctrl-C would not end the commands that tests start.
 signal.signal(signal.SIGINT, signal.default_int_handler)
 
-
-def parse_without_collection(*arguments: Any, parse: Any = ast.parse, **options: Any) -> Any:
-    """Call `ast.parse` with the garbage collector paused.
-
-    A collected object may log a traceback, for which Python parses source code. In Python 3.11, a parse within a parse fails
-    with "AST constructor recursion depth mismatch".
-    """
-    was_enabled = gc.isenabled()
-    gc.disable()
-    try:
-        return parse(*arguments, **options)
-    finally:
-        if was_enabled:
-            gc.enable()
-
-
-ast.parse = parse_without_collection
-
-
 # Simulations allocate millions of objects. With the default of 700, they spend much of their time in the garbage collector.
 gc.set_threshold(20_000)
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    # Hypothesis looks for the referrers of its own generator, which `frozen_heap` hides from the collector of newer Pythons.
+    # Hypothesis looks for the referrers of its own generator, which `frozen_heap` hides from the collector.
     config.addinivalue_line("filterwarnings", "ignore:It looks like `register_random` was passed an object")
-    # Tests fork on purpose, as users' servers do, while xdist or a node has threads. Python warns of that from 3.12 on.
+    # Tests fork on purpose, as users' servers do, while xdist or a node has threads.
     config.addinivalue_line("filterwarnings", "ignore:This process .* is multi-threaded:DeprecationWarning")
 
 
@@ -81,16 +60,6 @@ def frozen_heap() -> None:
     web_app._cached_build_middleware.cache_clear()
     gc.collect()
     gc.freeze()
-
-
-@pytest.hookimpl(tryfirst=True)
-def pytest_sessionfinish() -> None:
-    """Delete unreachable objects before plugins import modules at the end of the tests.
-
-    Python 3.11 cannot parse a module while it destroys the traceback of a collected object, and fails with "AST constructor
-    recursion depth mismatch" after all tests have passed.
-    """
-    gc.collect()
 
 
 @pytest.fixture

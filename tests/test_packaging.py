@@ -239,14 +239,10 @@ def test_a_background_build_of_the_media_engine_stops_when_its_node_stops(clone:
             pass
 
 
-def test_a_virtual_environment_is_created_with_a_python_that_lacks_pip(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """A script stands for such a Python, as Debian has it."""
-    python, told = tmp_path / "python", tmp_path / "told"
-    python.write_text(f'#!/bin/sh\necho "$2" "$3" >> {told}\n[ "$2" = venv ]\n')
-    python.chmod(0o755)
-    monkeypatch.setattr(sys, "executable", str(python))
-    venv = tmp_path / "venv"
-    install.create_environment(install.InstallationStep("Python packages", tmp_path / "packages.log"), venv)
-    assert told.read_text().splitlines() == ["venv --without-pip", "pip --python", f"venv {venv}"]
+def test_make_refuses_an_old_python_and_says_how_to_get_a_newer_one(clone: Path) -> None:
+    (clone / "sitecustomize.py").write_text("import sys; sys.version_info = (3, 13, 5)")
+    command = ["make", "--file", ROOT / "Makefile", f"PYTHON=PYTHONPATH={clone} {sys.executable}", "wheel"]
+    done = subprocess.run(command, cwd=clone, capture_output=True, text=True)
+    assert done.returncode == 2
+    assert "needs Python 3.14 or newer: make PYTHON=python3.14 wheel" in done.stdout
+    assert "micromamba create" in done.stdout

@@ -245,10 +245,6 @@ def install_packages(step: InstallationStep, venv: Path, extra: str) -> None:
     if there:  # pip skips a package whose version is installed, even if its metadata has changed
         step.run([*pip, "--quiet", "--no-deps", "--force-reinstall", wheel], pip_activity)
     wheel.unlink()
-    if any(venv.glob("lib/python*/site-packages/setuptools")):
-        step.run(
-            [venv / "bin/python", "-m", "pip", "uninstall", "-qy", "setuptools"], pip_activity
-        )  # Python 3.11 installs setuptools, which nothing here needs
     step.doing = "ready"
 
 
@@ -262,24 +258,10 @@ def install_builder(step: InstallationStep, venv: Path) -> None:
 def pip_in(step: InstallationStep, venv: Path) -> list[str | Path]:
     """Return the command that installs packages into the environment. Create the environment if necessary."""
     if not (venv / "bin/pip").exists():
-        create_environment(step, venv)
+        step.doing = "making a virtual environment"
+        step.run([sys.executable, "-m", "venv", venv], lambda line: None)
     how = ("--no-compile", "--prefer-binary", "--progress-bar=off")
     return [venv / "bin/python", "-m", "pip", "install", *how]
-
-
-def create_environment(step: InstallationStep, venv: Path) -> None:
-    """Create an environment with a current pip if possible.
-
-    The pip of Python 3.11 takes four times as long to resolve dependencies.
-    """
-    step.doing = "making a virtual environment"
-    make: list[str | Path] = [sys.executable, "-m", "venv"]
-    pip: list[str | Path] = [sys.executable, "-m", "pip", "--python", venv / "bin/python", "install"]
-    try:
-        step.run([*make, "--without-pip", venv], lambda line: None)
-        step.run([*pip, "--no-compile", "pip>=25,<27"], pip_activity)
-    except CommandFailed:  # this Python has no pip, or an old one
-        step.run([*make, venv], lambda line: None)
 
 
 def editable_wheel(folder: Path) -> Path:

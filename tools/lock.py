@@ -37,7 +37,7 @@ def lock_python(scratch: Path) -> None:
     """Resolve the Python packages for all supported versions of Python and all processors."""
     subprocess.run([sys.executable, "-m", "venv", scratch / "uv"], check=True)
     subprocess.run([scratch / "uv/bin/pip", "install", "--quiet", UV], check=True)
-    options = ("--quiet", "--upgrade", "--universal", "--python-version=3.11", "--no-annotate")
+    options = ("--quiet", "--upgrade", "--universal", "--python-version=3.14", "--no-annotate")
     for lock, inputs in PYTHON_LOCKS.items():
         print(lock, flush=True)
         command: list[str | Path] = [scratch / "uv/bin/uv", "pip", "compile", *inputs, *options]

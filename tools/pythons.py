@@ -18,12 +18,12 @@ def supported_pythons() -> list[str]:
 
 
 def find_python(version: str) -> Path:
-    """Return an interpreter of this version: the distribution's own, which servers run, or one from PATH or conda-forge.
+    """Return an interpreter of this version: one from PATH, or else from conda-forge.
 
     Raises OSError if there is none.
     """
     name = f"python{version}"
-    found = shutil.which(name, path="/usr/bin") or shutil.which(name)
+    found = shutil.which(name)
     # Version managers put programs on PATH that fail unless their version is selected.
     if found and subprocess.run([found, "--version"], capture_output=True).returncode == 0:
         return Path(found)

@@ -31,8 +31,7 @@ class Proxy:
         for server in self._servers:
             server.close()
         for downstream, task in self._connections.items():
-            with suppress(AttributeError):  # Python 3.11.2 cannot abort a TLS transport that was closed twice
-                downstream.transport.abort()
+            downstream.transport.abort()
             task.cancel()
         await asyncio.gather(*self._connections.values(), return_exceptions=True)
 

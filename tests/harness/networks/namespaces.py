@@ -1,6 +1,5 @@
 """Network namespaces: one for each test process, and the moves of a thread between namespaces."""
 
-import ctypes
 import os
 import re
 import shutil
@@ -13,8 +12,6 @@ from pathlib import Path
 NAMED_NAMESPACES = Path("/var/run/netns")
 """Folder with the namespaces of `ip netns`."""
 OWN_NAMESPACE = Path("/proc/thread-self/ns/net")
-CLONE_NEWNET = 0x40000000
-"""Constant from linux/sched.h. os.setns needs Python 3.12."""
 MACHINE_VARIABLE = "TEST_MACHINE_NETWORK"
 """Environment variable with the path of the namespace in which pytest was started."""
 DEVICES = """
@@ -28,7 +25,6 @@ link set eth0 up
 route add default via 192.0.2.254
 """
 """Commands of `ip` for an isolated process. WebRTC libraries ignore loopback, so they need a device with a default route."""
-_libc = ctypes.CDLL(None, use_errno=True)
 
 
 def isolate_process() -> None:
@@ -36,7 +32,9 @@ def isolate_process() -> None:
     if sys.platform != "linux" or shutil.which("ip") is None:
         return
     previous = os.open(OWN_NAMESPACE, os.O_RDONLY)
-    if _libc.unshare(CLONE_NEWNET):
+    try:
+        os.unshare(os.CLONE_NEWNET)
+    except OSError:
         os.close(previous)
         return
     # With these routes, the lookup of a public name fails at once instead of waiting for an answer.
@@ -76,5 +74,5 @@ def inside_namespace(path: Path) -> Iterator[None]:
 
 def enter_namespace(descriptor: int) -> None:
     """Move the calling thread into a network namespace. Needs root, unless the thread is already there."""
-    if not os.path.samestat(os.fstat(descriptor), OWN_NAMESPACE.stat()) and _libc.setns(descriptor, CLONE_NEWNET):
-        raise OSError(ctypes.get_errno(), "setns")
+    if not os.path.samestat(os.fstat(descriptor), OWN_NAMESPACE.stat()):
+        os.setns(descriptor, os.CLONE_NEWNET)

@@ -3,7 +3,7 @@
 A preloaded library shifts the clock of Python, Rust, OpenSSL and nginx. The machine's clock, the monotonic clock and the times of
 files stay as they are. Go programs, such as Caddy and pebble, read the clock without the C library, and are not affected.
 
-Debian 12's libfaketime is no alternative: if it leaves the monotonic clock alone, `time.sleep` of Python 3.11 fails with EINVAL
+Debian 12's libfaketime is no alternative: if it leaves the monotonic clock alone, Python's `time.sleep` fails with EINVAL
 (libfaketime's issue 426), and a node sleeps while it orders a certificate.
 """
 

@@ -27,11 +27,7 @@ UNAVAILABLE = "not_a_server_error"
 
 @pytest.fixture(scope="module")
 def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Any]:
-    """The document of a node that runs as a process, for schemathesis is not async.
-
-    Not in a thread: hypothesis parses lambdas while the node still imports, and CPython 3.11 keeps the recursion
-    depth of its AST constructor per interpreter (gh-106905), so that two threads trip over each other.
-    """
+    """The document of a node that runs as a process, for schemathesis is not async."""
     with dev_node(tmp_path_factory.mktemp("state"), "--set", f"http.admin_token={ADMIN_TOKEN}") as node:
         yield schemathesis.openapi.from_url(f"{node['http']}/v1/openapi.json", headers=OPERATOR)
 
