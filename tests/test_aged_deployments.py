@@ -16,7 +16,7 @@ from typing import Any
 
 import pytest
 
-from harness.deployment.machine import Machine, needs_machines
+from harness.deployment.machine import SYSTEM_AUTHORITIES, Machine, needs_machines
 from harness.deployment.one_server import DOMAIN, READY, UNIT, Server, running_server
 from harness.deployment.production_site import NODES, PAGE, Site, prepared_site
 from harness.networks.host_network import HostNetwork, needs_hosts
@@ -39,7 +39,7 @@ async def try_call(machine: Machine, *tokens: str, python: str = "/opt/palaver/b
     """Let two users with these tokens call each other from a machine, and return the result of harness/releases/aged_user.py."""
     for program in ("aged_user.py", "wheel_user.py"):
         shutil.copy(ROOT / "tests/harness/releases" / program, machine.home)
-    output = await machine.run(f"{python} /root/aged_user.py wss://{DOMAIN}/v1 {' '.join(tokens)}")
+    output = await machine.run(f"{SYSTEM_AUTHORITIES} {python} /root/aged_user.py wss://{DOMAIN}/v1 {' '.join(tokens)}")
     result: dict[str, Any] = json.loads(output.splitlines()[-1])
     return result
 

@@ -14,7 +14,7 @@ import av
 import pytest
 import pytest_asyncio
 
-from harness.deployment.installation import RECORDINGS, Installation, running_installation
+from harness.deployment.installation import INSTALL_SECONDS, RECORDINGS, Installation, running_installation
 from harness.deployment.machine import needs_machines
 from harness.networks.host_network import needs_hosts
 from harness.programs.manual import code_blocks
@@ -142,6 +142,15 @@ async def test_restarted_service_keeps_its_bans_and_rooms_and_serves_calls(servi
             await mallory.join("prepared")
     async with call(service, "prepared"):
         assert not (await service.ask("/v1/node")).get("attention")
+
+
+@pytest.mark.release
+async def test_update_of_python_restarts_the_service(service: Installation) -> None:
+    _, update = code_blocks("docs/installing.md", "sh", "Python on a server")
+    before = (await service.ask("/v1/node"))["pid"]
+    await service.machine.run(update, seconds=INSTALL_SECONDS)
+    async with call(service, "updated"):
+        assert (await service.ask("/v1/node"))["pid"] != before
 
 
 @pytest.mark.release

@@ -1,4 +1,4 @@
-"""List of the installed Debian packages that none of the given packages needs: python3 surplus.py PACKAGE …"""
+"""List of the installed Debian packages that none of the given packages needs: python surplus.py PACKAGE …"""
 
 import re
 import subprocess

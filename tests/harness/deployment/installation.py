@@ -1,18 +1,20 @@
 """Installation: one node as users have it, on a Machine with the unchanged files of deploy/systemd and default timers.
 
-PALAVER_WHEEL may name a wheel, as `make release-check` does. The manual's commands then install that wheel with the newest
-dependencies that it allows. Otherwise scripts stand for `venv` and `pip`, and the service runs this source tree.
+PALAVER_WHEEL may name a wheel, as `make release-check` does. The manual's commands then install conda-forge's Python, and
+that wheel with the newest dependencies that it allows. Otherwise scripts stand for `micromamba` and `pip`, and the service
+runs this source tree.
 """
 
 import json
 import os
 import re
 import shlex
+import shutil
 import subprocess
-import sys
 from collections.abc import AsyncIterator, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager, closing
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any
 
 from harness.deployment.machine import SOURCE_TREE_INSTALLER, Machine, running_machine
@@ -29,6 +31,12 @@ RECORDINGS = "/var/lib/palaver/recordings"
 PALAVER = "CREDENTIALS_DIRECTORY=/etc/palaver/secrets PALAVER_STATE_DIR=/var/lib/palaver /opt/palaver/bin/palaver"
 """Command with the variables that the manual names for the service."""
 INSTALL_SECONDS = 5 * TIMEOUT_SECONDS
+OFFLINE_INSTALLERS = {
+    "/usr/local/bin/micromamba": '#!/bin/sh\nexec /packages/micromamba "$@"\n',
+    "/etc/conda/.condarc": "offline: true\npkgs_dirs: [/packages/conda]\n",
+    "/etc/pip.conf": "[global]\nno-index = true\nfind-links = /packages\n",
+}
+"""Files with which the real micromamba and pip on a machine install what `download_packages` has downloaded."""
 
 
 class Installation:
@@ -72,10 +80,17 @@ def drop_ins() -> list[str]:
 
 
 def download_packages(wheel: Path, folder: Path) -> None:
-    """Put a wheel and freshly resolved dependencies for the system's Python into a folder, because a machine has no internet."""
-    pip = (sys.executable, "-m", "pip", "--python", "/usr/bin/python3")
-    with machine_network():
-        subprocess.run([*pip, "download", "--quiet", "--dest", folder, f"{wheel}[{EXTRAS}]"], check=True)
+    """Put micromamba, the manual's Python, a wheel and its newest dependencies into a folder. A machine has no internet."""
+    micromamba = shutil.which("micromamba")
+    assert micromamba, "the installation of a wheel needs micromamba"
+    shutil.copy(micromamba, folder)
+    (install,) = code_blocks("docs/deploying.md", "sh", "As a service")
+    (create,) = re.findall(r"^micromamba create .*", install, re.MULTILINE)
+    variables = os.environ | {"CONDA_PKGS_DIRS": str(folder / "conda")}
+    with machine_network(), TemporaryDirectory() as scratch:
+        prefix = f"{scratch}/python"
+        subprocess.run([*create.replace("/opt/palaver", prefix).split(), "--quiet"], env=variables, check=True)
+        subprocess.run([f"{prefix}/bin/pip", "download", "--quiet", "--dest", folder, f"{wheel}[{EXTRAS}]"], check=True)
 
 
 def prepare_packages(folder: Path) -> dict[str, str]:
@@ -83,7 +98,7 @@ def prepare_packages(folder: Path) -> dict[str, str]:
     folder.mkdir(parents=True)
     if wheel := os.environ.get("PALAVER_WHEEL"):
         download_packages(Path(wheel), folder)
-        return {"/etc/pip.conf": "[global]\nno-index = true\nfind-links = /packages\n"}
+        return dict(OFFLINE_INSTALLERS)
     (folder / "palaver_rtc-source.whl").touch()
     return dict(SOURCE_TREE_INSTALLER)
 
@@ -98,7 +113,7 @@ async def running_installation(directory: Path) -> AsyncIterator[Installation]:
         network.add(NODE)
         network.add(OUTSIDE)
         machine = await stack.enter_async_context(
-            running_machine(network.command(NODE), directory / "machine", files, f"{packages}:/packages:ro")
+            running_machine(network.command(NODE), directory / "machine", files, f"{packages}:/packages:rw")
         )
         (install,) = code_blocks("docs/deploying.md", "sh", "As a service")
         await machine.run(f"cd /clone; cp /packages/palaver_rtc-*.whl .\n{install}", seconds=INSTALL_SECONDS)

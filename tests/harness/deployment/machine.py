@@ -26,17 +26,19 @@ from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 
 PYTHON = (
     "env LD_LIBRARY_PATH=/opt/tests/python/lib PYTHONPATH=/opt/tests/source:/opt/tests/packages "
-    f"SSL_CERT_FILE=/etc/ssl/certs/ca-certificates.crt /opt/tests/python/bin/python{sysconfig.get_python_version()}"
+    f"/opt/tests/python/bin/python{sysconfig.get_python_version()}"
 )
 """Command that runs the Python of the tests on a machine."""
+SYSTEM_AUTHORITIES = "SSL_CERT_FILE=/etc/ssl/certs/ca-certificates.crt"
+"""Variable that programs other than `palaver` need in order to trust the authorities of a machine."""
 SOURCE_TREE_INSTALLER = {
-    "/usr/local/bin/python3": '#!/bin/sh\ncp -r /opt/tests/venv "$3"\n',
+    "/usr/local/bin/micromamba": '#!/bin/sh\n[ "$1" = update ] || cp -r /opt/tests/venv "$4"\n',
     "/opt/tests/venv/bin/pip": '#!/bin/sh\n[ "${2%.whl}" = "$2" ] || [ -f "$2" ]\n',
     "/opt/tests/venv/share/palaver/palaver@.service": ONE_SERVER_UNIT.read_text(),
     "/opt/tests/venv/bin/python": f'#!/bin/sh\nexec {PYTHON} "$@"\n',
     "/opt/tests/venv/bin/palaver": f'#!/bin/sh\nexec {PYTHON} -P -m palaver "$@"\n',
 }
-"""Files with which `python3 -m venv` and `pip install` on a machine give the Python of the tests and this source tree."""
+"""Files with which `micromamba create` and `pip install` on a machine give the Python of the tests and this source tree."""
 MOUNTS = (
     f"{sys.base_prefix}:/opt/tests/python:ro",
     f"{sysconfig.get_path('purelib')}:/opt/tests/packages:ro",

@@ -82,7 +82,6 @@ async def running_server(
     files = prepare_packages(packages)
     with pebble(directory, challenge_port=443, before=tuple(on_host), **pebble_options) as authority:
         files |= {
-            "/usr/local/bin/apt-get": "#!/bin/sh\n",
             "/etc/hosts": "127.0.0.1 localhost\n" + "".join(f"{address} {DOMAIN}\n" for address in addresses),
             "/etc/resolv.conf": "",
             "/etc/nsswitch.conf": "passwd: files systemd\ngroup: files systemd\nhosts: files\n",
@@ -92,7 +91,7 @@ async def running_server(
             ),
             **({"/etc/palaver/palaver.toml": settings} if settings else {}),
         }
-        async with running_machine(on_host, directory / "server", files, f"{packages}:/packages:ro") as machine:
+        async with running_machine(on_host, directory / "server", files, f"{packages}:/packages:rw") as machine:
             (install,) = code_blocks(PAGE, "sh", "Install")
             output = await machine.run(f"cp /packages/palaver_rtc-*.whl .\n{install}", seconds=INSTALL_SECONDS)
             (link,) = re.findall(rf"https://{DOMAIN}/#\S+", output)

@@ -22,7 +22,7 @@ from aiohttp import web
 from playwright.async_api import Browser
 
 from harness.browsers.browser import chromium, chromium_path
-from harness.deployment.machine import SOURCE_TREE_INSTALLER, Machine, running_machine
+from harness.deployment.machine import SOURCE_TREE_INSTALLER, SYSTEM_AUTHORITIES, Machine, running_machine
 from harness.networks.host_network import HostNetwork
 from harness.programs.manual import ROOT, code_blocks
 from harness.suite.waiting import wait_until
@@ -38,7 +38,7 @@ SUBSTITUTES = {
     "/usr/local/bin/make": "mkdir dist && touch dist/palaver_rtc-source.whl dist/palaver_core-source.whl",
     "/usr/local/bin/scp": 'cp -r "$2" "/remote/${3%:}"',
     "/usr/local/bin/apt-get": '[ "$3" != nginx ] || systemctl start nginx',  # as Debian's package does
-    "/clone/.venv/bin/activate": "PATH=/opt/tests/venv/bin:$PATH",
+    "/clone/.venv/bin/activate": f"export PATH=/opt/tests/venv/bin:$PATH {SYSTEM_AUTHORITIES}",
 }
 """Shell scripts in place of the programs that build, download or need an SSH server, by path."""
 
