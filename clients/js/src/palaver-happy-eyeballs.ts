@@ -70,7 +70,7 @@ function open(url: string, signal: AbortSignal, Socket: SocketClass, timeoutMs: 
     const abort = () => fail(1006, "given up");
     const cancelTimeout = deadline(timeoutMs, () => fail(1006, `nobody answers at ${url} in time`, { isSlow: true }));
     signal.addEventListener("abort", abort);
-    socket.onerror = () => fail(1006, ""); // Node 20 sends no `close` after a refused handshake
+    socket.onerror = () => fail(1006, ""); // not every WebSocket class sends `close` after a refused handshake
     socket.onopen = () => (settle(), resolve({ url, socket }));
     socket.onclose = ({ code, reason }) => fail(code, reason);
   });

@@ -76,7 +76,7 @@ export declare class Palaver extends Emitter<ClientEvents> {
     rttMs: number | null;
     /** Limits of the room's node on what a call receives. Empty for a node before release 0.4.0. */
     limits: Partial<Limits>;
-    /** `url` is the gateway's address, `wss://…/v1` or `https://…/v1`. The option `WebSocket` replaces the global class, as in Node 20. */
+    /** `url` is the gateway's address, `wss://…/v1` or `https://…/v1`. The option `WebSocket` replaces the global class. */
     constructor(url: string, { WebSocket }?: {
         WebSocket?: SocketClass | undefined;
     });

@@ -221,7 +221,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         if (!isFirst)
             throw new palaver_errors_js_1.PalaverError(`${verb} may be called once, even if it fails: create a new client`, "wrong_state");
         if (!this.#WebSocket && !globalThis.WebSocket)
-            throw new palaver_errors_js_1.PalaverError("no WebSocket here: take Node 22, or give a class, new Palaver(url, { WebSocket })", "unsupported");
+            throw new palaver_errors_js_1.PalaverError("no WebSocket here: take Node 26, or give a class, new Palaver(url, { WebSocket })", "unsupported");
         this.#credentials.set(token);
         this.#watchPage("addEventListener");
         this.#setState("connecting");

@@ -116,7 +116,7 @@ export class Palaver extends Emitter {
     /** Promise that rejects when the client closes. Other waits race against this promise. */
     #ended = new Promise((_, reject) => (this.#rejectEnded = reject));
     #credentials = new Credentials(this.#ended);
-    /** `url` is the gateway's address, `wss://…/v1` or `https://…/v1`. The option `WebSocket` replaces the global class, as in Node 20. */
+    /** `url` is the gateway's address, `wss://…/v1` or `https://…/v1`. The option `WebSocket` replaces the global class. */
     constructor(url, { WebSocket } = {}) {
         super();
         this.#WebSocket = WebSocket;
@@ -295,7 +295,7 @@ export class Palaver extends Emitter {
         if (!isFirst)
             throw new PalaverError(`${verb} may be called once, even if it fails: create a new client`, "wrong_state");
         if (!this.#WebSocket && !globalThis.WebSocket)
-            throw new PalaverError("no WebSocket here: take Node 22, or give a class, new Palaver(url, { WebSocket })", "unsupported");
+            throw new PalaverError("no WebSocket here: take Node 26, or give a class, new Palaver(url, { WebSocket })", "unsupported");
         this.#credentials.set(token);
         this.#watchPage("addEventListener");
         this.#setState("connecting");
