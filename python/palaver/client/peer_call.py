@@ -450,7 +450,7 @@ class PeerCall:
             self._add_section("application")
         self._attach_tracks()
         sdp = await self._pc.create_further_offer(self._negotiated.client_mids)
-        if self._pc.sctp is not None and not (adds_data or self.carries_data):
+        if self._pc.unnegotiated_sctp is not None and not adds_data:
             sdp = without_last_section(sdp)  # aiortc repeats a section for data that the peer has declined
         return _LocalOffer(complete_offer(sdp, self._local_sdp, self._negotiated, is_bundled=self._is_bundled), sdp)
 

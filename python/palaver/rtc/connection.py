@@ -20,6 +20,7 @@ from aiortc import (
     RTCPeerConnection,
     RTCRtpReceiver,
     RTCRtpTransceiver,
+    RTCSctpTransport,
     RTCSessionDescription,
 )
 from aiortc.sdp import candidate_from_sdp
@@ -30,7 +31,7 @@ from palaver.protocol.sdp.description import Description
 from palaver.rtc import workarounds as workarounds  # imported to patch aiortc
 from palaver.rtc.addresses import gather_on
 from palaver.rtc.encoded import keep_encoded, with_encoded_only_codecs
-from palaver.rtc.further_offer import Formats, correct_offer
+from palaver.rtc.further_offer import correct_offer
 from palaver.settings.addresses import can_bind
 
 MAX_CANDIDATE_BYTES = 1024
@@ -123,6 +124,7 @@ class PeerConnection(RTCPeerConnection):
         self._decode = decode
         self._connecting: set[Task] = set()
         self._gathering = asyncio.Lock()
+        self._added_sctp: RTCSctpTransport | None = None
 
     @property
     def connectionState(self) -> str:  # noqa: N802
@@ -132,6 +134,11 @@ class PeerConnection(RTCPeerConnection):
             return "connected"
         return state
 
+    @property
+    def unnegotiated_sctp(self) -> RTCSctpTransport | None:
+        """Transport of `add_data_section` until a description contains its section. From then on, it is `sctp`."""
+        return self._added_sctp if self._added_sctp is not None and self._added_sctp.mid is None else None
+
     def plan_transports(self, *, is_bundled: bool, uses_ice_servers: bool = True) -> None:
         """Decide whether sections that are added from now on share the first transport, and what their own ones gather."""
         self._configuration.bundlePolicy = RTCBundlePolicy.MAX_BUNDLE if is_bundled else RTCBundlePolicy.MAX_COMPAT
@@ -139,8 +146,10 @@ class PeerConnection(RTCPeerConnection):
 
     def add_data_section(self) -> None:
         """Make the next offer contain a section for data channels, without opening one."""
-        if self.sctp is None:
-            self.createDataChannel("", negotiated=True, id=0).close()
+        if self.sctp is None and self.unnegotiated_sctp is None:
+            channel = self.createDataChannel("", negotiated=True, id=0)
+            self._added_sctp = channel.transport
+            channel.close()
 
     async def create_further_offer(self, used_mids: Collection[str]) -> str:
         """Return an offer with all candidates for a negotiated connection. New sections get none of `used_mids`.
@@ -148,17 +157,13 @@ class PeerConnection(RTCPeerConnection):
         aiortc cannot roll an offer back, so the caller sets this one as the local description only when its answer has arrived.
         Until then, the connection can accept an offer of the peer.
         """
-        transceivers, has_new_data = self.getTransceivers(), self.sctp is not None and self.sctp.mid is None
         async with self._gathering:
             with gather_on(self._local_addresses):
-                new = {t.receiver.transport.transport for t in transceivers if t.mid is None and not t.stopped}
-                if self.sctp is not None and has_new_data:
-                    new.add(self.sctp.transport.transport)
-                await asyncio.gather(*(transport.iceGatherer.gather() for transport in new))
-        negotiated = {t: Formats.of(t) for t in transceivers if t.mid is not None and not t.stopped}
-        return correct_offer(
-            (await self.createOffer()).sdp, transceivers, negotiated, used_mids, has_new_data=has_new_data
-        )
+                new = {t.receiver.transport for t in self.getTransceivers() if t.mid is None and not t.stopped}
+                if (sctp := self.unnegotiated_sctp) is not None:
+                    new.add(sctp.transport)
+                await asyncio.gather(*(dtls.transport.iceGatherer.gather() for dtls in new))
+        return correct_offer((await self.createOffer()).sdp, self.localDescription.sdp, used_mids)
 
     def drop_packets(self) -> None:
         """Send no more media or DTLS, so that the peer gets no alert when this connection closes."""
@@ -190,21 +195,15 @@ class PeerConnection(RTCPeerConnection):
 
     async def setRemoteDescription(self, sessionDescription: RTCSessionDescription) -> None:  # noqa: N802
         is_answer = sessionDescription.type == "answer"
-        for transceiver in self.getTransceivers():
-            if transceiver.mid is None:  # of a further offer that was given up
-                transceiver._set_mline_index(None)  # type: ignore[arg-type]  # its initial value
-                transceiver._offerDirection = "inactive"
         with watch_tasks(self._on_task_start), with_encoded_only_codecs(is_answer and not self._decode):
             await super().setRemoteDescription(sessionDescription)
 
     async def close(self) -> None:
         async with self._gathering:  # otherwise gathering could open further sockets
-            connecting = {task for task in self._connecting if task is not asyncio.current_task()}
-            while connecting:
+            if connecting := self._connecting - {asyncio.current_task()}:
                 for task in connecting:
                     task.cancel()
-                # Repeat the cancellation: before Python 3.12, `wait_for` in the DTLS handshake may suppress it.
-                _, connecting = await asyncio.wait(connecting, timeout=0.05)
+                await asyncio.wait(connecting)
             await super().close()
 
     def _on_task_start(self, task: Task) -> None:
@@ -269,7 +268,7 @@ async def reaches_peer(pc: RTCPeerConnection, seconds: float) -> bool:
         return True
     if pair.local_candidate.type == "host" and not can_bind(pair.local_candidate.host):
         return False
-    check = ice.build_request(pair, nominate=False)
+    check = ice._build_request(pair, nominate=False)
     timeout = asyncio.timeout(seconds)
 
     def end_if_closed() -> None:  # aioice would retransmit the check on the closed socket
@@ -291,7 +290,7 @@ async def reaches_peer(pc: RTCPeerConnection, seconds: float) -> bool:
 def received_packets(pc: RTCPeerConnection) -> int:
     """Return the number of packets that have arrived on the selected ICE path, including connectivity checks."""
     ice = _ice_connection(pc)
-    stats = [pair.stats for pair in ice._nominated.values()] if ice is not None else []
+    stats = [pair for pair in ice.get_statistics() if pair.selected] if ice is not None else []
     return sum(counts.packets_received + counts.requests_received + counts.responses_received for counts in stats)
 
 
@@ -306,7 +305,7 @@ def _ice_connection(pc: RTCPeerConnection) -> Any:
 
 def _negotiated_transports(pc: RTCPeerConnection) -> list[RTCDtlsTransport]:
     transports = [t.receiver.transport for t in pc.getTransceivers() if t.mid is not None and not t.stopped]
-    return transports if pc.sctp is None or pc.sctp.mid is None else [*transports, pc.sctp.transport]
+    return transports if pc.sctp is None else [*transports, pc.sctp.transport]
 
 
 # --- remote descriptions and candidates ---

@@ -9,7 +9,7 @@ import math
 import random
 import re
 import time
-from collections.abc import Container
+from collections.abc import Callable, Container
 from contextlib import suppress
 from functools import lru_cache
 from operator import mul
@@ -18,7 +18,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 import aiortc
-from aioice import ice, stun
+from aioice import Candidate, ice, stun
 from aioice.ice import CandidatePair, Connection
 from aiortc import (
     RTCRtpCodecParameters,
@@ -46,8 +46,8 @@ from palaver.rtc.key_frame_gate import KeyFrameGate
 from palaver.rtc.rate_control import BITRATE_ATTRIBUTE, MIN_BITRATE, AdaptiveSender, share_estimate
 from palaver.rtc.video_reorder_buffer import NackScheduler, VideoReorderBuffer
 
-MIN_AIORTC_VERSION = "1.18.2"
-"""Minimum version of aiortc. The senders and receivers of earlier versions lack methods that this module replaces."""
+MIN_AIORTC_VERSION = "1.19"
+"""Minimum version of aiortc. The offers of earlier versions change the payload types that are in use."""
 
 ESTIMATOR_ATTRIBUTE = "_RTCRtpReceiver__remote_bitrate_estimator"
 """Name of the private attribute in which an aiortc receiver keeps the bandwidth estimator for its REMB messages."""
@@ -77,8 +77,8 @@ class _PromptIceConnection(Connection):
     adds as much, and a host with bridges or a VPN has many. Here, a timer paces the checks while `connect` awaits their result.
     """
 
-    async def gather_candidates(self) -> None:
-        await super().gather_candidates()
+    async def gather_candidates(self, on_candidate: Callable[[Candidate | None], None] | None = None) -> None:
+        await super().gather_candidates(on_candidate)
         for protocol in self._protocols:
             if protocol.transport is not None and (udp := protocol.transport.get_extra_info("socket")) is not None:
                 parent_only(udp)
@@ -92,7 +92,7 @@ class _PromptIceConnection(Connection):
         asyncio.get_running_loop().call_later(seconds, self._check_periodic)
         return False
 
-    async def query_consent(self) -> None:
+    async def _query_consent(self) -> None:
         """Check consent (RFC 7675) at the pace of aioice, but wait longer than its 0.5 s for each answer.
 
         A file transfer fills the queue of a slow path for longer, and would lose its connection after half a minute.
@@ -104,7 +104,7 @@ class _PromptIceConnection(Connection):
             for pair in [*self._nominated.values()]:
                 try:
                     async with asyncio.timeout(CONSENT_ANSWER_SECONDS):
-                        await self._pair_request(pair, self.build_request(pair, nominate=False))
+                        await self._pair_request(pair, self._build_request(pair, nominate=False))
                     failures = 0
                 except TimeoutError, stun.TransactionError:
                     failures += 1
@@ -139,8 +139,6 @@ class _MidRtpRouter(RtpRouter):
             self.learned_ssrc_table.clear()
         if receiver is not None:
             self.learned_ssrc_table[packet.ssrc] = receiver
-        elif packet.extensions.mid and packet.ssrc not in self.ssrc_table:
-            return None  # of a new section whose answer is on its way, and not of the only other one of its kind
         return super().route_rtp(packet)
 
     def route_rtcp(self, packet: AnyRtcpPacket) -> set[RtpReceiver | RtpSender]:
@@ -230,7 +228,7 @@ def require_release(installed: str) -> None:
     release = [int(number) for number in re.findall(r"\d+", installed)]
     if release < [int(number) for number in MIN_AIORTC_VERSION.split(".")]:
         raise StartError(
-            f"aiortc {installed} is installed, with which no media arrive: pip install 'aiortc>={MIN_AIORTC_VERSION}'"
+            f"aiortc {installed} is installed, with which calls fail: pip install 'aiortc>={MIN_AIORTC_VERSION}'"
         )
 
 
@@ -253,7 +251,7 @@ _require_name(BITRATE_ATTRIBUTE, rtcrtpsender.RTCRtpSender.__init__.__code__.co_
 _require_name("_next_encoded_frame", dir(rtcrtpsender.RTCRtpSender))
 for _method in ("register_receiver", "route_rtp", "route_rtcp"):
     _require_name(_method, dir(RtpRouter))
-for _method in ("_check_periodic", "_pair_request", "query_consent"):
+for _method in ("_build_request", "_check_periodic", "_pair_request", "_query_consent"):
     _require_name(_method, dir(Connection))
 _replace(rtcdtlstransport, "RtpRouter", _MidRtpRouter)
 _replace(rtcicetransport, "Connection", _PromptIceConnection)
@@ -273,6 +271,6 @@ _replace(rtcpeerconnection, "HEADER_EXTENSIONS", NegotiableExtensions(HEADER_EXT
 _replace(rtcpeerconnection, "CODECS", NegotiableCodecs(CODECS))
 
 # Payload types that can be assigned to any codec, including 35 to 63 if RTP and RTCP share a port (RFC 5761 § 4). Otherwise
-# aiortc would answer with a payload type that the peer does not know.
-_replace(rtp, "DYNAMIC_PAYLOAD_TYPES", range(35, 128))
+# aiortc would answer with a payload type that the peer does not know. aiortc takes the first free one for its own offers.
+_replace(rtp, "DYNAMIC_PAYLOAD_TYPES", (*range(96, 128), *range(35, 64)))
 _replace(rtp, "compute_audio_level_dbov", _audio_level)

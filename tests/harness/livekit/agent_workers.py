@@ -19,7 +19,7 @@ from harness.suite.waiting import TIMEOUT_SECONDS
 from palaver.server import ANY_ROOM, make_token
 
 SDK = "livekit-agents"
-"""Name of the lock file for the SDK, which needs other versions of LiveKit's packages than the tests."""
+"""Name of the lock file for the SDK, which has an environment of its own because it pins many packages."""
 
 
 @contextlib.asynccontextmanager

@@ -26,9 +26,9 @@ from palaver.rtc.workarounds import MAX_KNOWN_SOURCES, MIN_AIORTC_VERSION, requi
 def test_aiortc_below_the_minimum_version_is_refused() -> None:
     """It is the one that pyproject.toml asks for."""
     assert f'"aiortc>={MIN_AIORTC_VERSION},<' in (Path(__file__).parents[3] / "pyproject.toml").read_text()
-    for good in (MIN_AIORTC_VERSION, "1.19", "2.0.0"):
+    for good in (MIN_AIORTC_VERSION, "1.19.1", "2.0.0"):
         require_release(good)
-    for old in ("1.17.2", "1.9.0"):
+    for old in ("1.18.2", "1.9.0"):
         with pytest.raises(StartError, match=rf"aiortc {old} is installed.*pip install 'aiortc>="):
             require_release(old)
 
@@ -142,7 +142,7 @@ async def test_connectivity_check_ends_when_its_connection_closes(caplog: pytest
     assert await reaches_peer(caller, TIMEOUT_SECONDS)
 
     unanswered = []
-    _ice_connection(callee).request_received = lambda *request: unanswered.append(request)
+    _ice_connection(callee)._request_received = lambda *request: unanswered.append(request)
     check = asyncio.create_task(reaches_peer(caller, 2 * TIMEOUT_SECONDS))
     await wait_until(lambda: unanswered)
     await caller.close()

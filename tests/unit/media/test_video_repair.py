@@ -166,7 +166,7 @@ async def test_receiver_requests_a_key_frame_only_after_a_loss_and_withholds_no_
 
     receiver = RTCRtpReceiver("video", SimpleNamespace(state="connected", _send_rtp=send))
     receiver._set_rtcp_ssrc(1)
-    receiver._RTCRtpReceiver__decoder_thread = object()  # without a thread, the frames stay in its queue
+    receiver._RTCRtpReceiver__decoder_active = True  # without a thread, the frames stay in its queue
     frames = [JitterFrame(b"no key frame", timestamp) for timestamp in (0, 3000)]
     await receiver._handle_encoded_frames(RTCRtpCodecParameters("video/AV1", 90_000), 2, frames, has_loss)
     assert [frame for _, frame in receiver._RTCRtpReceiver__decoder_queue.queue] == frames

@@ -144,9 +144,7 @@ class IceConnection(Model):
         await self._linked.wait()
         if self._closed.is_set():
             raise ConnectionError
-        self._nominated[1] = SimpleNamespace(
-            local_candidate=self.local_candidates[0], protocol=self, remote_addr=None, stats=self
-        )
+        self._nominated[1] = SimpleNamespace(local_candidate=self.local_candidates[0], protocol=self, remote_addr=None)
 
     async def close(self) -> None:
         self._end()
@@ -155,15 +153,19 @@ class IceConnection(Model):
         await self._closed.wait()
         return ConnectionClosed()
 
+    def get_statistics(self) -> list[IceConnection]:
+        return [self] if self._nominated else []
+
     # --- the nominated pair ---
 
+    selected = True
     requests_received = responses_received = 0
 
     @property
     def packets_received(self) -> int:
         return round(50 * min(self._heard_until, asyncio.get_running_loop().time()))
 
-    def build_request(self, pair: Any, nominate: bool) -> None:
+    def _build_request(self, pair: Any, nominate: bool) -> None:
         pass
 
     async def request(self, *arguments: Any, **options: Any) -> None:
