@@ -227,8 +227,8 @@ def test_livekit_negotiations_are_paced_at_the_documented_share_of_the_byte_rate
 
 
 @EVERY_PAGE
-def test_only_the_pages_about_upgrades_and_benchmarks_name_earlier_releases(page: Path) -> None:
-    if page.name != "older-releases.md" and page.parent.name != "benchmarks":
+def test_only_the_pages_about_benchmarks_name_the_first_releases(page: Path) -> None:
+    if page.parent.name != "benchmarks":
         named = r"\b(?:[Rr]eleases?|Palaver|runs?|(?:[Nn]odes?|[Cc]lients?|[Mm]embers?) of)\s0\.[1-4]\b"
         assert re.findall(named, page.read_text("utf-8")) == []
 

@@ -83,8 +83,7 @@ export class RoomPage {
     /** @type {{events: any[]}} */
     const live = (this.#calls = { events: [] });
     try {
-      // An owner of release 0.5 refuses the parameter.
-      const log = await this.#get(`${pathOf(name)}/log`, { quality: true }, ["unavailable", "invalid_params"]);
+      const log = await this.#get(`${pathOf(name)}/log`, { quality: true }, ["unavailable"]);
       if (this.#calls !== live) return;
       this.#calls = { ...log, events: [...(log?.events ?? []), ...live.events] };
       this.draw();
@@ -300,13 +299,12 @@ function button(act, text, onclick, kind, label) {
 
 /** @param {any} room */
 function summaryOf(room) {
-  const { audience, suspended, locked, lock, recorded, recording, node, successor, since, attributes, agents = [], mediaNodes = [], mediaNode } = room;
+  const { audience, suspended, locked, lock, recorded, recording, node, successor, since, attributes, agents = [], mediaNodes = [] } = room;
   const { opensAt, endsAt } = room.prepared ?? {};
   const waiting = agents.filter((/** @type {any} */ { connected, error }) => !connected && !error).length;
   const failed = agents.filter((/** @type {any} */ { error }) => error);
   const takeovers = agents.reduce((/** @type {number} */ sum, /** @type {any} */ { attempts }) => sum + Math.max(0, attempts - 1), 0);
-  // An owner of release 0.2 only reports the name of one media node.
-  const media = mediaNodes.map((/** @type {any} */ { id, name, participants }) => `${name || id} (${participants})`).join(", ") || mediaNode;
+  const media = mediaNodes.map((/** @type {any} */ { id, name, participants }) => `${name || id} (${participants})`).join(", ");
   const pipes = mediaNodes.reduce((/** @type {number} */ sum, /** @type {any} */ { pipes = 0 }) => sum + pipes, 0);
   const parts = [
     formatCount(countPeople(room), "person", "people") + (suspended ? `, ${suspended} without a connection` : ""),

@@ -1,6 +1,6 @@
 // @ts-check
 /**
- * Choice between an SFU call and a peer-to-peer call. Normally the room's `call` property decides. Clients of earlier releases ignore that
+ * Choice between an SFU call and a peer-to-peer call. Normally the room's `call` property decides. Other clients may ignore that
  * property, so the page follows the first participant whose kind of call is known from an attribute or a producer. At a node
  * that records, only the room decides, because no participant must take the others' media out of a recording.
  */

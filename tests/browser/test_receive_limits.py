@@ -205,7 +205,7 @@ IN_CI = {
 async def test_beyond_a_limit_a_microphone_displaces_a_camera_until_there_is_room_again(
     meeting: Meeting, client: Any, limit: str, knows_limits: bool
 ) -> None:
-    """Without `knows_limits`, the client acts as with a node of release 0.3.0, whose join result has no limits."""
+    """Without `knows_limits`, the client acts as with a node that has lowered its limits since the join."""
     limits, others = limits_for_two_speakers(limit, client)
     await meeting.node(media=NATIVE, limits=limits)
     speakers = Speakers(meeting)

@@ -41,7 +41,7 @@ def test_messages_about_votes_only_gain_fields_at_their_end(released):
         assert msgspec.msgpack.decode(wire.encode(wire.decode(encoded)))[: len(fields)] == fields
 
 
-def test_status_has_the_fields_that_release_0_7_requires():
+def test_status_has_the_fields_that_release_0_8_requires():
     messages, _ = record_cluster(Workers)
     assert msgspec.msgpack.decode(bytes.fromhex(messages["VoterStatus"]))[3:6] == [[], None, False]
 

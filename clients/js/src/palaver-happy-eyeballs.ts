@@ -4,7 +4,7 @@ import { deadline } from "./palaver-deadline.js";
 import { ConnectionLost, PalaverError } from "./palaver-errors.js";
 import { type RoomHint, withRoomHint } from "./palaver-route.js";
 
-/** The protocol, and the offer to resume on the open socket after the notification `socketReset`, which older nodes ignore. */
+/** The protocol, and the offer to resume on the open socket after the notification `socketReset`. */
 const SUBPROTOCOLS = ["palaver.v1", "palaver.reset"];
 const CONNECT_MS = 10_000;
 /** Timeout of a repeated connection attempt, in ms. Starting again would put the client at the end of a busy node's queue. */

@@ -113,7 +113,7 @@ export class MediaNodeCall extends Call {
   #send: Transport | null = null;
   /** Receiving connections. A closed one leaves a gap, because the index determines the name. */
   #recv: (Transport | undefined)[] = [];
-  /** Limits that the node has named in refusals: the node is of release 0.3.0, or its settings have changed since the join. */
+  /** Limits that the node has named in refusals, because its settings have changed since the join. */
   #refusedAt: Partial<Limits> = {};
   /** Ids of the new producers that wait for others to share their offer. */
   #gathered = new Set<string>();

@@ -22,16 +22,10 @@ export type MissingReason = keyof Limits | "client";
 /** Limits of a node that announces none. */
 export const DEFAULT_LIMITS: Limits = { consumers: 1000, mediaTransports: 8, sdpBytes: 200 * 1024 };
 
-/** Return the `limit` for a refusal by a node of release 0.3 or 0.4, where only the text tells the limits apart. */
-function limitInText(message = ""): { name: string | undefined; max: number } {
-  const names: Record<string, keyof Limits> = { consumers: "consumers", transports: "mediaTransports", bytes: "sdpBytes" };
-  const [, max, unit = ""] = /at most (\d+) (\w+)/.exec(message) ?? [];
-  return { name: names[unit], max: Number(max) };
-}
-
 /** Return the limit that a refusal names, if that limit is lower than assumed. */
-export function limitInRefusal({ message, data }: Partial<WireError>, assumed: Limits): Partial<Limits> | undefined {
-  const { name = "", max } = data?.limit ?? limitInText(message);
+export function limitInRefusal({ data }: Partial<WireError>, assumed: Limits): Partial<Limits> | undefined {
+  if (!data?.limit) return;
+  const { name, max } = data.limit;
   if (max < assumed[name as keyof Limits]) return { [name]: max };
   // An offer above a known limit means that this browser writes larger sections than planned.
   return name === "sdpBytes" ? { sdpBytes: Math.floor(assumed.sdpBytes * 0.75) } : undefined;

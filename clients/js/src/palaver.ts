@@ -112,7 +112,7 @@ export class Palaver extends Emitter<ClientEvents> {
   iceServers: RTCIceServer[] = [];
   /** Round-trip time of the last heartbeat, in ms; null before the first heartbeat. */
   rttMs: number | null = null;
-  /** Limits of the room's node on what a call receives. Empty for a node before release 0.4.0. */
+  /** Limits of the room's node on what a call receives. Empty before the join. */
   limits: Partial<Limits> = {};
 
   #WebSocket: SocketClass | undefined;

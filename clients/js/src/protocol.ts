@@ -539,7 +539,7 @@ export interface JobView {
   peer?: string | null | undefined;
   /** Whether a worker has the job right now. */
   connected?: boolean | undefined;
-  /** A failed job gets no agent until it is retried. Omitted by nodes of release 0.2. */
+  /** A failed job gets no agent until it is retried. */
   state?: "failed" | "running" | "waiting" | null | undefined;
   /** Reason why the last attempt of a failed job has failed. */
   error?: string | undefined;

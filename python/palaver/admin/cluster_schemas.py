@@ -36,7 +36,7 @@ class ClusterView(Result):
     root: str
     """Hash of the membership list. Two nodes have the same hash exactly if they agree on all members."""
     voters: list[str] = []
-    """Names of the machines that count for the majority. Empty beside nodes before 0.6."""
+    """Names of the machines that count for the majority."""
     missing_voters: list[str] = []
     """Names of the voters that this node does not reach."""
     leader: str = ""

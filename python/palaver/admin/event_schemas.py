@@ -55,7 +55,7 @@ class EventPollReply(Result):
 
     events: list[Raw]
     cursor: stream_position.EventCursor = field(name="mark")
-    """Stream position after the last of `events`. Encoded as "mark" for compatibility with other releases."""
+    """Stream position after the last of `events`. Encoded as "mark", because release 0.8 reads that name."""
     missed: bool = False
     """Whether the client may have missed events, because the journal no longer reaches back to the requested position."""
     more: bool = False

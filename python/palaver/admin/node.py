@@ -33,11 +33,8 @@ class NodeSetupReport(Result):
     not_ready: Annotated[str | None, Meta(description="Why the node is not ready for clients; null if it is.")]
     refused: Annotated[list[str], Meta(description="Causes of recently refused handshakes, with solutions.")]
     ice_servers: Annotated[list[IceServer], Meta(description="External ICE servers as clients receive them.")]
+    attention: Annotated[list[HealthIssueView], Meta(description="Current problems, those that affect clients first.")]
     away: Annotated[dict[str, str], Meta(description="Settings with an unavailable server, and why.")] = {}
-    attention: Annotated[
-        list[HealthIssueView] | None,
-        Meta(description="Current problems, those that affect clients first. null from earlier releases."),
-    ] = None
     proxies: Annotated[
         dict[str, str], Meta(description="The node's http_proxy, https_proxy and no_proxy, without credentials.")
     ] = {}

@@ -94,7 +94,7 @@ class RecordingsApi:
         self.egress_operation = Operation(
             "POST", "/rooms/{room}/egress", "startEgress", "", self.start, StartRecordingResult, body=StartRecordingBody
         )
-        """`startRecording` under a name that release 0.7 refuses, for requests whose `EgressOptions` it would ignore."""
+        """`startRecording` under the name that a node of release 0.8 uses for requests with `EgressOptions`."""
 
     def start(self, call: OperationCall) -> Deferred[StartRecordingResult]:
         room = self._administration.find_room(call.path["room"])

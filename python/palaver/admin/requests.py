@@ -27,8 +27,7 @@ log = logging.getLogger(__name__)
 MAX_RESPONSE_BYTES: Final = 2 << 20
 """Maximum size of a reply to another node, in bytes. Half of the maximum message size of a link."""
 CALLER_PREFIX: Final = "caller:"
-"""Prefix of the operation in a forwarded request that has a caller. Release 0.7 sends it. A node that is too old to know the
-field `caller`, and is not refused yet, finds no such operation instead of acting as the operator."""
+"""Prefix of the operation in a forwarded request that has a caller. Release 0.8 sends and expects it."""
 
 
 class AdminRequest(Struct, frozen=True):
@@ -44,8 +43,7 @@ class AdminRequest(Struct, frozen=True):
     caller: Claims | None = None
     """Verified claims of the token on whose behalf a server API makes the request. None: the operator."""
     door_arguments: dict[str, str] = {}
-    """Arguments from a door that the HTTP API lacks. A node of an earlier release ignores them, but refuses an unknown field of
-    the body."""
+    """Arguments from a door that the HTTP API lacks. A node ignores unknown ones, but refuses an unknown field of the body."""
 
     def encode(self) -> bytes:
         """Encode the request for another node."""

@@ -230,7 +230,7 @@ class JobView(Result):
     connected: Annotated[bool, Meta(description="Whether a worker has the job right now.")] = False
     state: Annotated[
         Literal["waiting", "running", "failed"] | None,
-        Meta(description="A failed job gets no agent until it is retried. Omitted by nodes of release 0.2."),
+        Meta(description="A failed job gets no agent until it is retried."),
     ] = None
     error: Annotated[str, Meta(description="Reason why the last attempt of a failed job has failed.")] = ""
     identity: Annotated[str, Meta(description="Identity that a LiveKit worker has chosen for the agent.")] = ""

@@ -275,7 +275,7 @@ class LocalNodeClient:
             return members
         try:
             nodes = self.get("/v1/rooms", cluster="true", limit=1).get("nodes", [])
-        except NodeError:  # earlier releases only list their own rooms
+        except NodeError:  # the members are still worth showing without their numbers of rooms
             nodes = []
         rooms = {node["id"]: node["total"] for node in nodes}
         return [{**member, "rooms": rooms.get(member["nodeId"])} for member in members]

@@ -211,9 +211,8 @@ def _participant_count(room: Mapping[str, Any]) -> str:
 
 
 def _media_nodes(room: Mapping[str, Any]) -> str:
-    """Return the room's media nodes with their numbers of participants. An owner of release 0.2 only reports one name."""
-    nodes = [f"{_node_name(node)} ({node['participants']})" for node in room.get("mediaNodes", ())]
-    return ", ".join(nodes) or room.get("mediaNode", "")
+    """Return the room's media nodes with their numbers of participants."""
+    return ", ".join(f"{_node_name(node)} ({node['participants']})" for node in room.get("mediaNodes", ()))
 
 
 def _direct_connections(view: Mapping[str, Any]) -> str:

@@ -130,7 +130,7 @@ def _find_auth_of_production_node(state_dir: Path | None) -> AuthSettings | None
         raise missing_node_error(directory, "start the node, whose key signs the token, or add --config")
     if info.get("signing"):
         return AuthSettings(**info["signing"])
-    if "keyDigests" not in info or DEV_KEY_ID in info["keyDigests"]:  # nodes before 0.8 publish no digests
+    if "keyDigests" not in info or DEV_KEY_ID in info["keyDigests"]:  # no node runs, or it accepts the development key
         return None
     return AuthSettings(keys=_read_keys_of_node(directory, info), **info["tokenRules"])
 

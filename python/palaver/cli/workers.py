@@ -40,8 +40,8 @@ from palaver.settings.workers import GOSSIP_HOST, MAX_PORT, gossip_port, rulings
 
 log = logging.getLogger(__name__)
 
-WORKER_LISTS: Final = 7
-"""Minimum number of lists in the value of --worker. A supervisor of release 0.8 passes no client queues."""
+WORKER_LISTS: Final = 8
+"""Number of lists in the value of --worker. A supervisor of release 0.8 omits the last one, the client queues."""
 MIN_RESTART_SECONDS: Final = 0.5
 """Initial delay before a crashed worker is restarted, in seconds. Doubles with each crash until a worker runs stably."""
 MAX_RESTART_SECONDS: Final = 30.0
@@ -458,14 +458,10 @@ def _worker_argument(worker: Worker, ticket_secrets: Sequence[int]) -> str:
 
 
 def parse_worker(text: str) -> Worker:
-    """Decode the value of --worker, which `_worker_argument` has encoded. Raise StartError if the supervisor is too old."""
+    """Decode the value of --worker, which `_worker_argument` has encoded."""
     number, port, *lists = text.split(":")
-    if (
-        len(lists) < WORKER_LISTS
-    ):  # this worker would share the port with the other workers, but refuse to share their rooms
-        raise StartError("the supervisor runs a release before 0.7, whose files were replaced: restart the whole node")
     own, side, gossip, inboxes, listeners, shared, secrets, queues = (
-        tuple(map(int, filter(None, numbers.split(",")))) for numbers in [*lists, ""][: WORKER_LISTS + 1]
+        tuple(map(int, filter(None, numbers.split(",")))) for numbers in [*lists, ""][:WORKER_LISTS]
     )
     return Worker(
         int(number),

@@ -87,7 +87,7 @@ class LeaseKeeper:
         hold = _Hold(lease := Lease(self._peer, result["number"]), sent_at, ttl_ms)
         if self._is_void(name, lease):
             self._end(name, "expired")
-        if lease in self._ended or params.get("number") not in (None, lease.number):  # 0.5 ignores `number`
+        if lease in self._ended:
             self._drop(name, lease)
             self._start(self._release(name, lease))
             await asyncio.sleep(0)  # the release precedes the next claim

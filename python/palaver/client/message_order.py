@@ -100,8 +100,9 @@ def in_room_order(events: Iterable[Event], reply: Mapping[str, Any]) -> list[Eve
 def missed_seqs(ids: Sequence[str], reply: Mapping[str, Any]) -> dict[str, int]:
     """Return the `seq` of each missed message in a snapshot, by message id. `ids` are in the order of the snapshot.
 
-    A node of release 0.7 does not know the numbers. The messages then get the last numbers up to the snapshot's own. The client
-    has missed the events with those numbers, so the result is ordered and unique for this client, though not across clients.
+    A node does not know the numbers of messages that it has restored after a restart. The messages then get the last numbers up
+    to the snapshot's own. The client has missed the events with those numbers, so the result is ordered and unique for this
+    client, though not across clients.
     """
     known = reply.get("messageSeqs", {})
     if all(id in known for id in ids):

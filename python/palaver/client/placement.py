@@ -1,9 +1,8 @@
 """Placement of a client's subscriptions on its receiving connections, within the limits of the node. Does no I/O."""
 
-import re
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
-from typing import Any, Final, Literal
+from typing import Final, Literal
 
 from msgspec import Struct
 
@@ -35,9 +34,9 @@ class Limits(Struct, frozen=True, rename="camel"):
 def limit_in_refusal(error: RequestRefused, assumed: Limits) -> dict[str, int]:
     """Return the limit that a refusal names, by its name in the protocol, if that limit is lower than assumed.
 
-    A node of release 0.3.0 names its limits only in refusals, and so does any node whose settings have changed since the join.
+    A refusal is the only notice of a limit that the node has lowered since the join.
     """
-    match error.data.get("limit") or _limit_in_text(str(error)):
+    match error.data.get("limit"):
         case {"name": "sdpBytes", "max": value}:  # an offer above a known limit has larger sections than planned
             return {"sdpBytes": value if value < assumed.sdp_bytes else assumed.sdp_bytes * 3 // 4}
         case {"name": "consumers", "max": value} if value < assumed.consumers:
@@ -45,13 +44,6 @@ def limit_in_refusal(error: RequestRefused, assumed: Limits) -> dict[str, int]:
         case {"name": "mediaTransports", "max": value} if value < assumed.media_transports:
             return {"mediaTransports": value}
     return {}
-
-
-def _limit_in_text(message: str) -> dict[str, Any]:
-    """Return the `limit` for a refusal by a node of release 0.3 or 0.4, where only the text tells the limits apart."""
-    names = {"consumers": "consumers", "transports": "mediaTransports", "bytes": "sdpBytes"}
-    found = re.search(r"at most (\d+) (consumers|transports|bytes)", message)
-    return {"name": names[found[2]], "max": int(found[1])} if found else {}
 
 
 def spare_sections(peers: int, sections: int, added: Collection[str], limits: Limits) -> list[str]:

@@ -398,7 +398,7 @@ class AsyncEngineWrapper:
                 connection.report_path(event.path)
                 self._events.connection_path(handle, event.path)
             case LayersChanged(reason=reason):
-                # Clients of earlier releases know no reason for an overload, and treat "line" in the right way.
+                # The protocol reports an overload as "line" with a flag, so a client may ignore the flag.
                 known_reason = "line" if reason == "overload" else reason
                 temporal = min(event.temporal, MAX_LAYER)  # the engine's own default is 255
                 connection.on_layers(connection, event.mid, event.spatial, temporal, known_reason, reason == "overload")

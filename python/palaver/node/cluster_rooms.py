@@ -375,7 +375,7 @@ def _call_soon(call: Callable[[], object]) -> None:
 
 
 def may_link(member: events.Member) -> bool:
-    """Return whether a member supports links. Programs with `AsyncCluster` and the first nodes of release 0.1 do not."""
+    """Return whether a member supports links. Programs with `AsyncCluster` do not."""
     return member.takes_links or member.address is None  # unknown until its record arrives
 
 

@@ -342,8 +342,6 @@ class GossipMembership(ClusterMember):
             address, answer = found
             is_twin = answer.sender.node == self.node_id
             if is_twin and self.replacement.replaces_twin:
-                if not answer.drain_token:  # release 0.7 gives way when the members accept the later process
-                    return False
                 await self._request_drain(address, answer.drain_token, seeds)
             if is_twin or time.monotonic() >= deadline:
                 self._displacement = f"a process with the same key runs at {address}"

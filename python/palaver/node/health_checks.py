@@ -278,7 +278,7 @@ def check_cluster(node: NodeParts) -> Iterator[HealthIssue]:
 def _release_issue(member: Member) -> HealthIssue:
     summary = f"a member is refused because it runs a release before {OLDEST_RELEASE}"
     if not member.takes_links:
-        summary = "a member is refused because it runs release 0.1, or is a program without rooms"
+        summary = "a member is refused because it is a program without rooms"
     advice = (
         f"stop {member.name or 'the node'} ({member.node_id}) and start it with this release; until then, it shares no "
         f"rooms and no bans with this node. To keep its calls, first bring all nodes to release {OLDEST_RELEASE} "

@@ -88,10 +88,10 @@ class WorkerAnnouncement(Struct, frozen=True, tag="Hello", array_like=True):
     number: int
     member: NodeIncarnation
     is_answer: bool
-    accepts_steered: bool = False
-    """Always true, like `accepts_tls`. A worker of release 0.7 otherwise sends no `SteeredSockets`."""
+    unused_steered: bool = False
+    """Unused, like `unused_tls`. Both keep their places, because workers of release 0.8 encode fields by position."""
     drain: DrainReport | None = None
-    accepts_tls: bool = False
+    unused_tls: bool = False
     tls_format: int = 0
     """Format of the TLS states that the worker can continue; 0 if there is none."""
     accepts_rings: bool = False
@@ -293,9 +293,7 @@ class WorkerHandoff:
             self._number,
             self._own_member,
             is_answer,
-            accepts_steered=True,
             drain=drain,
-            accepts_tls=True,
             tls_format=TLS_STATE_FORMAT if self._gateway.has_tls else 0,
             accepts_rings=self._links is not None,
             crowded_rooms=self._crowded_rooms,

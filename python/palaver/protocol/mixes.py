@@ -109,11 +109,6 @@ class EgressOptions(Result):
     webhooks: list[EgressWebhook] = []
     request: Annotated[dict[str, Any], Meta(description="LiveKit's request, without paths and credentials.")] = {}
 
-    @property
-    def has_effect(self) -> bool:
-        """Whether a node of release 0.7, which ignores these options, would give another result."""
-        return self != EgressOptions(request=self.request)
-
 
 class Period(Result):
     """Period of time, in seconds since the Unix epoch."""
@@ -184,8 +179,7 @@ class Mix(Result):
 
     def merge_parts(self, parts: Iterable[RecordingPart]) -> None:
         """Add unknown parts, and replace known ones by later versions."""
-        # A node of release 0.7 passes a part on without its images.
-        versions = sorted([*parts, *self.parts], key=lambda part: (part.updated, bool(part.images)))
+        versions = sorted([*parts, *self.parts], key=lambda part: part.updated)
         latest = {part.id: part for part in versions}
         self.parts = sorted(latest.values(), key=lambda part: (part.number, part.started))
 

@@ -43,7 +43,7 @@ from palaver.recording import part_folder, retention
 from palaver.recording.eraser import DetachedPart, RecordingEraser, is_folder_name
 from palaver.recording.lifecycle import PartLife, Step, StepFailed, why_no_retry
 from palaver.recording.part_processor import PartProcessor, cause_of
-from palaver.recording.recording_result import final_status, reopened_status, with_egress_of
+from palaver.recording.recording_result import final_status, reopened_status
 from palaver.recording.upload_scheduler import STORE_FAILS, UPLOAD_WAITS, why_no_upload
 from palaver.records.replicated_store import ReplicatedEntryStore
 from palaver.rooms.observer import RoomChangeEvent
@@ -370,7 +370,6 @@ class MixManager:
         if recording is None:
             recording = self._recordings[mix.id] = _Recording(mix, self.folder_of(mix.id))
         if recording.room is not room or recording.mix is not mix:
-            mix.egress = mix.egress or recording.mix.egress  # the room may return from a node of release 0.7
             recording.mix, recording.room = mix, room
             if not (mix.parts or recording.acceptance) and self._settings.recording.folder:
                 recording.acceptance = asyncio.create_task(self._accept(recording), name=f"status of {mix.id}")
@@ -584,10 +583,6 @@ class MixManager:
         """Announce the final status, or adopt that of another node. Correct and announce one that lists this part as lost."""
         if final is None:
             return self._announce_result(recording.mix)
-        if final.egress is None and recording.mix.egress is not None:
-            final = with_egress_of(final, recording.mix)
-            if final.webhooks:  # release 0.7 has announced the result to the receivers of its settings only
-                self._observe("mix_updated", final)
         own = self._own_part(recording)
         is_listed = own in final.parts or any(part.id == own.id and part.objects for part in final.parts)
         if is_listed or own.state == "pending":
@@ -647,4 +642,3 @@ def _learn(mix: Mix, other: Mix) -> None:
     mix.merge_parts(other.parts)
     mix.stopped, mix.error = mix.stopped or other.stopped, mix.error or other.error
     mix.retries = max(mix.retries, other.retries)
-    mix.egress = mix.egress or other.egress  # a node of release 0.7 drops the options

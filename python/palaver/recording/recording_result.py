@@ -55,12 +55,6 @@ def reopened_status(final: Mix, retries: int, part_ids: Collection[str], now: fl
     return replace(unended, state="mixing", error=error, parts=parts, retries=retries, updated=now, gaps=[])
 
 
-def with_egress_of(final: Mix, known: Mix) -> Mix:
-    """Return the final status from a node of release 0.7 with the options and images that such a node has dropped."""
-    parts = [next((full for full in known.parts if replace(full, images=[]) == part), part) for part in final.parts]
-    return replace(final, egress=known.egress, parts=parts)
-
-
 def part_spans(part: RecordingPart, recorded: Iterable[tuple[float, float]], joined: float) -> list[Period]:
     """Return the spans of a part, given the recorded periods and the time at which the part's first recorder joined."""
     spans = [Period(*span) for span in sorted(sorted(recorded, key=lambda span: span[0] - span[1])[:MAX_SPANS])]

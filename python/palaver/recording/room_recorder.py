@@ -406,13 +406,8 @@ class RoomRecorder:
     async def _send_reports(self) -> None:
         """Tell the room's owner regularly whether media reach the disk. The owner also notices when the reports stop."""
         while True:
-            try:
+            with contextlib.suppress(ClientError):
                 await self.client.call("reportRecording", problem=self._problem)
-            except ClientError as error:
-                if isinstance(error, RequestRefused) and error.reason == "method_not_found":
-                    await asyncio.sleep(
-                        10 * REPORT_SECONDS
-                    )  # a node of release 0.3.0 counts each refusal against the client
             await asyncio.sleep(REPORT_SECONDS)
 
     # --- internals ---
@@ -471,7 +466,7 @@ class RoomRecorder:
                 # The client has joined again, and may have displaced the recorder that replaced this one. Leaving would announce
                 # the end of that recording, whereas the node fills a kept seat with a new recorder.
                 self._continues_elsewhere = True
-            except ClientError:  # nodes of earlier releases do not know this method
+            except ClientError:  # the recorder leaves even if the request fails
                 pass
         await self.client.leave(keeps_seat=self._continues_elsewhere)
         self._report("ended", {"reason": reason, **self._folder.size})

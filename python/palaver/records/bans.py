@@ -190,9 +190,6 @@ class BanStore(ReplicatedStore[BanRecord]):
         super().__init__(writes)
         self._clock = clock
         self._ledger = ledger
-        # Custom ledgers may not support tombstones.
-        self._lift: Callable[[list[BanRecord]], object] = getattr(ledger, "lift", self._erase)
-        self._load_lifted: Callable[[], Iterable[BanRecord]] = getattr(ledger, "lifted", lambda: ())
         self._settings = settings
         self._active: dict[str, BanRecord] = {}
         self._by_identity: dict[str, dict[Subject, list[BanRecord]]] = {}
@@ -213,7 +210,7 @@ class BanStore(ReplicatedStore[BanRecord]):
         self._retired_until = -math.inf
         """Upper bound of the expiry times of the retired records."""
         self._restored: dict[str, BanRecord] = {}
-        self._apply(chain(ledger.load(), self._load_lifted()), is_stored=True)
+        self._apply(chain(ledger.load(), ledger.lifted()), is_stored=True)
 
     def __len__(self) -> int:
         return len(self._active)
@@ -267,7 +264,7 @@ class BanStore(ReplicatedStore[BanRecord]):
         """Load the bans and revocations that other worker processes have written to disk. Return the new and extended ones."""
         changes = self._ledger.read_changes()
         if changes is None:
-            stored = {record.id: record for record in chain(self._ledger.load(), self._load_lifted())}
+            stored = {record.id: record for record in chain(self._ledger.load(), self._ledger.lifted())}
             deleted = [record.id for record in self.records() if record.id not in stored]
             changes = {**dict.fromkeys(deleted), **stored}
         self._remove(id for id, record in changes.items() if record is None and hash(id) not in self._unwritten)
@@ -419,7 +416,7 @@ class BanStore(ReplicatedStore[BanRecord]):
         if in_force := [record for record in records if not record.lifted]:
             self._ledger.record(in_force)
         if lifted := [record for record in records if record.lifted]:
-            self._lift(lifted)
+            self._ledger.lift(lifted)
 
     def _replace(self, record: BanRecord) -> None:
         if (known := self.get(record.id)) is not None:

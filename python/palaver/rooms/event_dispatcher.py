@@ -521,7 +521,7 @@ class RetainedMessages:
         self.messages: dict[int, Message] = {}
         """Retained messages by their serial number, oldest first."""
         self.seqs: dict[int, int] = {}
-        """`seq` of each message's event, by serial number. 0 if unknown, as for messages from a node of release 0.7."""
+        """`seq` of each message's event, by serial number. 0 if unknown, as after a restart."""
         self._topics: dict[str, dict[int, int]] = {}
         """Size of each retained message in bytes, by topic and serial number."""
         self._bytes = 0

@@ -288,7 +288,7 @@ class Participant(Struct, eq=False):
     caught_up_seq: int = 0
     """Number of the last event that was examined for the unlisted participant ahead of the audience's batch."""
     joined_at: int = 0
-    """Time of the join, in milliseconds since the Unix epoch. 0 if a node of release 0.2 has admitted the participant."""
+    """Time of the join, in milliseconds since the Unix epoch."""
     traits: dict[str, str] = {}
     """Features of the client program. The node only passes them on to the other participants."""
     media_session: bytes = b""

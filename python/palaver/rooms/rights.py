@@ -598,7 +598,7 @@ class RoleAssignment(Struct, frozen=True, array_like=True):
     demoted_at: float | None = None
     """`TokenCutoff.issued_at` if the role is below that of the session's token. Otherwise None."""
     unused: float | None = None
-    """Position at which release 0.7 has written an expiry."""
+    """Position at which the stored rules of release 0.7 have an expiry."""
     token_roles: frozenset[Role] = frozenset()
     """Roles that the application had given the demoted participant. The demotion also limits newer tokens with these roles."""
 
@@ -647,7 +647,7 @@ class RoleDemotions(Struct):
     grants: dict[str, tuple[JoinGrants, float]] = {}
     """Changed grants and time of the last change (seconds since the Unix epoch), by identity."""
     grant_expiries: dict[str, float] = {}
-    """`TokenCutoff.expires_at` by identity, apart from `grants`, whose pairs earlier releases read."""
+    """`TokenCutoff.expires_at` by identity, apart from `grants`, whose pairs release 0.8 reads."""
     token_roles: dict[str, frozenset[Role]] = {}
     """`RoleAssignment.token_roles` by identity, if not empty."""
     grant_origins: dict[str, dict[str, GrantOrigin]] = {}

@@ -555,7 +555,7 @@ class JobView(TypedDict):
     connected: NotRequired[bool]
     """Whether a worker has the job right now."""
     state: NotRequired[Literal["failed", "running", "waiting"]]
-    """A failed job gets no agent until it is retried. Omitted by nodes of release 0.2."""
+    """A failed job gets no agent until it is retried."""
     error: NotRequired[str]
     """Reason why the last attempt of a failed job has failed."""
     identity: NotRequired[str]

@@ -62,6 +62,6 @@ def _size_at(side_port: str, *, has_workers: bool) -> int:
     size = 1 + int(figures.get("palaver_links_open", 0))
     if FORMED in figures:
         return size if figures[FORMED] else 0
-    # Releases before 0.7 lack the metric, and those before 0.6 have no voters.
+    # The benchmarks compare with releases before 0.7, which lack the metric, and before 0.6, which have no voters.
     voters = () if has_workers else ask(side_port, "/v1/cluster").json.get("voters", ())
     return size if len(voters) in (0, size) else 0

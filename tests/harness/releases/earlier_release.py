@@ -50,8 +50,8 @@ def is_older(release: str, other: str) -> bool:
 
 
 def is_refused(release: str) -> bool:
-    """Return whether a commit is older than release 0.7, so that today's nodes refuse its nodes."""
-    return is_older(release, RELEASE_0_7)
+    """Return whether a commit is older than release 0.8, so that today's nodes refuse its nodes."""
+    return is_older(release, RELEASE_0_8)
 
 
 def earlier_python(release: str, *, is_optimized: bool = False) -> Path:

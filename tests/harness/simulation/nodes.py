@@ -427,7 +427,7 @@ class Cluster(Stage):
         return names
 
     def use_system_clocks(self) -> None:
-        """Let `skews` reach records and rooms, as at nodes of 0.7 and at nodes that cannot tell which clock is right."""
+        """Let `skews` reach records and rooms, as at nodes that cannot tell which clock is right."""
         self.uses_system_clocks = True
         for node in self.nodes.values():
             node.plane.cluster_clock.tolerance = math.inf

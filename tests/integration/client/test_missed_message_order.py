@@ -1,7 +1,6 @@
 """A program that sorts messages by `(epoch, seq)` gets the room's order, also for those that arrive with a snapshot."""
 
 import asyncio
-import sys
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -9,11 +8,10 @@ import pytest
 
 from harness.clients.client_scenarios import Server
 from harness.processes.process import serving_process
-from harness.releases.earlier_release import RELEASE_0_7, earlier_python, missing_history
 from harness.suite.waiting import wait_until
 from palaver.client import Event, connect
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(1_800)]  # a test may have to build the earlier release
+pytestmark = pytest.mark.slow
 
 
 class Gate(Server):
@@ -38,14 +36,10 @@ class Gate(Server):
         await asyncio.gather(forward(reader, node_writer), forward(node_reader, writer))
 
 
-@pytest.mark.parametrize("release", ["this release", pytest.param("0.7", marks=pytest.mark.soak)])
-async def test_transcript_sorted_by_epoch_and_seq_is_in_order_after_a_snapshot(tmp_path: Path, release: str) -> None:
-    if release == "0.7" and (reason := missing_history()):
-        pytest.skip(reason)
-    python = earlier_python(RELEASE_0_7) if release == "0.7" else sys.executable
+async def test_transcript_sorted_by_epoch_and_seq_is_in_order_after_a_snapshot(tmp_path: Path) -> None:
     missed: list[Event] = []
     live: list[Event] = []
-    with serving_process(tmp_path, "[limits]\nlog_events = 2", python=python) as node:
+    with serving_process(tmp_path, "[limits]\nlog_events = 2") as node:
         async with (
             Gate(urlsplit(node.url).port) as gate,
             connect(f"ws://127.0.0.1:{gate.port}/v1", node.token("bot")) as bot,
@@ -73,5 +67,4 @@ async def test_transcript_sorted_by_epoch_and_seq_is_in_order_after_a_snapshot(t
 
     by_id = {(event.epoch, event.seq): event["data"] for event in missed}
     assert [by_id[id] for id in sorted(by_id)] == [*range(7)]
-    if release == "this release":
-        assert missed == live
+    assert missed == live

@@ -1,4 +1,4 @@
-"""Compatibility with nodes of earlier releases, which lack links or admin operations."""
+"""Members without links, and nodes that lack an admin operation, as those of the last release may."""
 
 import asyncio
 from collections.abc import Callable
@@ -19,7 +19,7 @@ from palaver.core import ClusterDriver
 from palaver.settings import ClusterSettings
 
 
-async def test_room_joins_do_not_wait_for_an_inter_node_link_to_a_node_of_an_earlier_release(
+async def test_room_joins_do_not_wait_for_an_inter_node_link_to_a_program_without_rooms(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Each new node knows the old one first. It must not take that one for all there is."""

@@ -1,7 +1,7 @@
 """Test of an upgrade during calls: a cluster with nodes of an earlier release and of this one, whose nodes are replaced in turn.
 
     make upgrade-test                       # from the last release, as in CI
-    make upgrade-test FROM=b02dfdc9         # release 0.6, whose nodes are refused
+    make upgrade-test FROM=ee884b5a         # release 0.7, whose nodes are refused
     make upgrade-test FROM=HEAD~50
 
 `make upgrade-test` also runs the longer tests of mixed clusters, tests/soak/test_upgrade_*.py.
@@ -329,7 +329,7 @@ def test_a_node_that_skips_a_release_serves_nobody_and_names_the_release_to_inst
     poll_until(lambda: banned(before) == {"mallory"})
     before.running.stop()
     new = site.start("b", TODAY, forms=False)
-    advice = "install release 0.7 here and on all other nodes first"
+    advice = "install release 0.8 here and on all other nodes first"
     poll_until(lambda: advice in str(new.get("/v1/node")["attention"]))
     with pytest.raises(HTTPError, match="503"):
         urlopen(f"{new.http}/readyz")

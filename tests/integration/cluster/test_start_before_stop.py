@@ -5,7 +5,6 @@ from collections.abc import Iterator
 from contextlib import AsyncExitStack, ExitStack
 from pathlib import Path
 
-import nats
 import pytest
 
 from harness.clients.operator import ask
@@ -14,7 +13,6 @@ from harness.processes.cluster import ClusterNode, ProcessCluster, process_clust
 from harness.processes.command import palaver_in_process
 from harness.processes.formation import poll_until_formed
 from harness.processes.process import TOLERATES_STALLS, NodeProcess, serving_process
-from harness.releases.earlier_release import RELEASE_0_7, earlier_python, missing_history
 from harness.services.nats import nats_server, needs_nats
 from harness.suite.waiting import poll_until
 from integration.cluster.test_copied_disks import DISPLACED, advice_of, copy_disk, readiness
@@ -116,22 +114,6 @@ def test_replaced_process_never_takes_its_place_back_while_the_new_one_runs(depl
     new.running.stop()
     poll_until_formed(lambda: [old.running, other.running])
     poll_until_ready(old)
-
-
-@pytest.mark.soak
-def test_new_process_replaces_one_of_release_0_7_which_cannot_drain(deployment: Deployment, tmp_path: Path) -> None:
-    if reason := missing_history():
-        pytest.skip(reason)
-    others = [deployment.start(name, name) for name in "bc"]
-    extras = tmp_path / "extras"  # the installation of the earlier release has none
-    extras.mkdir()
-    (extras / "nats").symlink_to(*nats.__path__)
-    old = deployment.start("a", "old", python=earlier_python(RELEASE_0_7), PYTHONPATH=str(extras))
-    new = deployment.start("a", "new", *REPLACES, forms=False)
-    poll_until(lambda: ask(new.http, "/readyz").status == 200)
-    old.running.stop()
-    poll_until_formed(lambda: [node.running for node in (new, *others)])
-    poll_until_ready(new)
 
 
 @pytest.mark.soak

@@ -4,7 +4,6 @@ import asyncio
 import re
 import secrets
 import signal
-import sys
 import time
 from collections.abc import AsyncIterator, Iterator
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, suppress
@@ -20,7 +19,6 @@ from harness.processes.cluster import ProcessCluster, process_cluster
 from harness.processes.command import palaver_in_process, run
 from harness.processes.formation import wait_until_formed
 from harness.processes.node import running_node
-from harness.releases.earlier_release import RELEASE_0_7, earlier_python, missing_history
 from harness.services.nats import nats_server, needs_nats
 from harness.suite.waiting import TIMEOUT_FACTOR, poll_until, wait_until
 from palaver.client import Client, ClientError, RequestRefused, connect
@@ -45,8 +43,6 @@ class Site:
     def __init__(self, cluster: ProcessCluster, workers: int) -> None:
         self.cluster, self.nodes, self.workers = cluster, cluster.nodes, workers
         self.authority = f"--authority={cluster.directory / 'authority'}"
-        self.pythons: dict[str, Path] = {}
-        """Interpreters of the machines that run an earlier release."""
         self._ports = {name: free_port() for name in "abc"}
         palaver_in_process("cluster", "init", self.authority)
 
@@ -66,15 +62,7 @@ class Site:
     def start(self, name: str, *more_flags: str, **variables: str) -> None:
         flags = [f"--port={self._ports[name]}", f"--set=cluster.invitation=file:{self.token_file(name)}"]
         flags += [f"--join={node.gossip}" for node in self.cluster.alive if node.gossip]
-        self.cluster.start(
-            name,
-            *flags,
-            *more_flags,
-            join=False,
-            forms=False,
-            python=self.pythons.get(name, sys.executable),
-            **variables,
-        )
+        self.cluster.start(name, *flags, *more_flags, join=False, forms=False, **variables)
 
     def restart(self, name: str, **variables: str) -> None:
         self.nodes[name].running.stop()
@@ -376,22 +364,6 @@ async def test_node_returns_without_a_restart_once_its_clock_is_corrected(site: 
     site.expect_healthy()
     async with running_call(site) as call:
         await call.expect_one_room()
-
-
-@soak
-@pytest.mark.parametrize("site", ["tcp"], indirect=True)
-def test_expired_member_of_release_0_7_gets_no_new_link_directly_or_through_a_relay(site: Site) -> None:
-    if reason := missing_history():
-        pytest.skip(reason)
-    site.pythons = dict.fromkeys("bc", earlier_python(RELEASE_0_7))
-    site.install(a=YEAR, b=YEAR, c=SHORT)
-    opened = site.opened_links("a")
-    poll_until(lambda: site.links()[0] == 1)
-    site.expect_issue("a", "ticket", "for c, renew the ticket")
-    assert site.opened_links("a") == opened
-    site.invite_again("c", site.token_file("c"))
-    site.restart("c")
-    site.expect_healthy()
 
 
 @soak

@@ -28,7 +28,7 @@ from harness.deployment.chart import (
 )
 from harness.processes.command import clean_environ
 from harness.programs.go import GO
-from harness.releases.earlier_release import RELEASE_0_6, ROOT
+from harness.releases.earlier_release import LAST_RELEASE, ROOT
 from harness.services.proxies import SDK_CONNECT_SECONDS
 from palaver.cluster.membership.credential_keeper import NodeCredentialManager
 from palaver.settings import ClusterSettings, read
@@ -466,8 +466,8 @@ def test_unready_pods_start_in_parallel_and_reach_all_workers_of_the_others(made
 
 
 @pytest.mark.skipif(HELM is None, reason="helm is not installed")
-def test_upgrade_from_chart_0_6_with_its_values_changes_no_immutable_field(tmp_path: Path) -> None:
-    archive = subprocess.run(["git", "archive", f"{RELEASE_0_6}:deploy/helm"], cwd=ROOT, capture_output=True)
+def test_upgrade_from_the_last_chart_with_its_values_changes_no_immutable_field(tmp_path: Path) -> None:
+    archive = subprocess.run(["git", "archive", f"{LAST_RELEASE}:deploy/helm"], cwd=ROOT, capture_output=True)
     if archive.returncode:
         pytest.skip("needs the git history")
     subprocess.run(["tar", "-x"], input=archive.stdout, cwd=tmp_path, check=True)

@@ -1,6 +1,5 @@
 """The webhook of an egress learns of the end although the room has changed its owner."""
 
-import asyncio
 from pathlib import Path
 
 import pytest
@@ -9,7 +8,6 @@ from livekit import api
 from harness.apps.webhook_receiver import WebhookReceiver, webhook_receiver
 from harness.processes.cluster import ClusterNode, process_cluster
 from harness.processes.settings import KEY_ID, SECRET
-from harness.releases.earlier_release import RELEASE_0_7, earlier_python, missing_history
 from harness.suite.waiting import wait_until
 
 pytestmark = pytest.mark.soak
@@ -51,24 +49,3 @@ async def test_next_owner_sends_the_webhooks_of_an_egress_after_a_crash(tmp_path
             await receiver.wait_for_events(taken=1)
             owner.running.kill()
             await stop_at(other, "room", id, receiver)
-
-
-@pytest.mark.default_timeouts
-async def test_owner_of_release_0_7_refuses_the_webhook_of_an_egress_but_can_finish_a_running_one(
-    tmp_path: Path,
-) -> None:
-    if reason := missing_history():
-        pytest.skip(reason)
-    async with webhook_receiver() as receiver:
-        with process_cluster(tmp_path) as cluster:
-            new = cluster.start("a", *flags(tmp_path / "disk-a"), f"--set=webhooks.egress_allowed_urls={receiver.url}")
-            async with server_api(new) as server:
-                await server.room.create_room(api.CreateRoomRequest(name="room"))
-                old = cluster.start("b", *flags(tmp_path / "disk-b"), python=earlier_python(RELEASE_0_7))
-                id = await start_egress(server, "room", receiver)
-                await receiver.wait_for_events(taken=1)
-                await asyncio.to_thread(new.post, "/v1/drain")
-                await stop_at(old, "room", id, receiver)
-                new.post("/v1/undrain")
-                with pytest.raises(api.TwirpError, match="release"):
-                    await start_egress(server, "room", receiver)

@@ -1,7 +1,6 @@
 """Life cycle of jobs with LiveKit's worker protocol. The tests write the messages of workers and of their processes."""
 
 import asyncio
-import sys
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
@@ -21,7 +20,6 @@ from harness.livekit.server_sdks import http_url
 from harness.processes.cluster import open_room_at, process_cluster
 from harness.processes.node import RunningNode, running_node
 from harness.processes.settings import KEY_ID, SECRET
-from harness.releases.earlier_release import RELEASE_0_7, earlier_python, missing_history
 from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.base.tasks import cancel_and_wait
 from palaver.client import connect
@@ -356,24 +354,11 @@ async def test_livekit_agent_job_fails_if_the_room_refuses_the_chosen_profile(
         assert cause in list_jobs(node)[0].error
 
 
-BESIDE_0_7 = [
-    pytest.mark.soak,
-    pytest.mark.default_timeouts,
-    pytest.mark.skipif(bool(missing_history()), reason=missing_history() or ""),
-]
-
-
-@pytest.mark.timeout(900)  # the first run builds the earlier release
-@pytest.mark.parametrize("outdated", ["", *(pytest.param(name, marks=BESIDE_0_7) for name in ("owner", "entry"))])
 async def test_livekit_agent_keeps_its_identity_through_the_loss_of_the_owner_and_of_its_process(
-    tmp_path: Path, outdated: str
+    tmp_path: Path,
 ) -> None:
-    """The identity is the job's id if a node of release 0.7 serves the worker or owns the room."""
     with process_cluster(tmp_path, "", "--set", "doors.livekit=true", "--set", "agents.silent_seconds=60") as cluster:
-        entry, owner = (
-            cluster.start(name, python=earlier_python(RELEASE_0_7) if name == outdated else sys.executable)
-            for name in ("entry", "owner")
-        )
+        entry, owner = cluster.start("entry"), cluster.start("owner")
         node, room = entry.running, await asyncio.to_thread(open_room_at, owner)
         async with connect(node.url, make_token(KEY_ID, SECRET, "alice", room, roomConfig=CONFIG)) as alice:
             await alice.join(room)
@@ -381,7 +366,7 @@ async def test_livekit_agent_keeps_its_identity_through_the_loss_of_the_owner_an
                 assignment = await worker.accept(participant_identity="scribe")
                 async with joined(node, assignment.token) as process:
                     first = (await receive(process, "join")).join.participant
-            assert first.identity == (assignment.job.dispatch_id if outdated else "scribe")
+            assert first.identity == "scribe"
             owner.running.kill()
             await wait_until(lambda: room in entry.rooms(), "the other node has taken over")
             async with (

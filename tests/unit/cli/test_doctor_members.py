@@ -10,11 +10,11 @@ async def test_doctor_command_retries_its_query_until_a_new_cluster_member_is_co
 
     def ask(path: str, **query: object) -> dict[str, Any]:
         looks.append(path)
-        has_link = looks.count("/v1/rooms") > 1
+        has_link = len(looks) > 1
         return {"silent": [] if has_link else [{"id": "b", "name": "b"}]}
 
-    assert await _query_members(ask, has_joined=True) == ({}, {"silent": []})
-    assert looks == ["/v1/rooms", "/v1/rooms", "/v1/nodes"]
+    assert await _query_members(ask) == ({}, {"silent": []})
+    assert looks == ["/v1/nodes", "/v1/nodes"]
 
 
 def test_doctor_warns_beyond_the_supported_size() -> None:

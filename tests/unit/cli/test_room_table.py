@@ -68,7 +68,6 @@ def test_room_table_shows_media_nodes_with_participant_and_inter_node_pipe_count
     nodes = [{**NODE, "participants": 2, "pipes": 1}, {**NODE, "name": "node-2", "participants": 1, "pipes": 2}]
     assert headline(room("demo", mediaNodes=nodes)).endswith("; media at node-1 (2), node-2 (1), 3 pipes")
     assert room_row(room("demo", mediaNodes=nodes))[-2] == "node-1 (2), node-2 (1)"
-    assert room_row(room("demo", mediaNode="older"))[-2] == "older"
 
 
 def test_participant_table_shows_each_participants_signaling_node_and_media_node() -> None:

@@ -16,7 +16,7 @@ class Client extends Emitter {
   }
 }
 
-test("callOf picks a peer-to-peer or SFU call from the room, and SFU if an older node names neither", () => {
+test("callOf picks a peer-to-peer or SFU call from the room, and SFU if the node names neither", () => {
   const kinds = ["p2p", "node", undefined].map((call) => callOf(new Client(call)).constructor);
   assert.deepEqual(kinds, [PeerToPeerCall, MediaNodeCall, MediaNodeCall]);
 });

@@ -175,18 +175,17 @@ test("with the default limits, new microphones displace cameras without a replac
   }
 });
 
-test("a limit comes from the data of a refusal, or from the text of release 0.4", () => {
+test("a limit comes from the data of a refusal", () => {
   const assumed = { consumers: 1000, mediaTransports: 8, sdpBytes: 8000 };
-  for (const [message, name, max, lower] of [
-    ["a participant can have at most 4 consumers", "consumers", 4, { consumers: 4 }],
-    ["a participant can have at most 1000 consumers", "consumers", 1000, undefined],
-    ["a participant can have at most 2 transports to the media node", "mediaTransports", 2, { mediaTransports: 2 }],
-    ["a participant can have at most 2 peer-to-peer connections", "transports", 2, undefined],
-    ["an SDP can have at most 7000 bytes", "sdpBytes", 7000, { sdpBytes: 7000 }],
-    ["an SDP can have at most 8000 bytes", "sdpBytes", 8000, { sdpBytes: 6000 }], // sections are larger than planned
+  for (const [name, max, lower] of [
+    ["consumers", 4, { consumers: 4 }],
+    ["consumers", 1000, undefined],
+    ["mediaTransports", 2, { mediaTransports: 2 }],
+    ["transports", 2, undefined],
+    ["sdpBytes", 7000, { sdpBytes: 7000 }],
+    ["sdpBytes", 8000, { sdpBytes: 6000 }], // sections are larger than planned
   ]) {
     assert.deepEqual(limitInRefusal({ message: "at most 1 bytes", data: { limit: { name, max } } }, assumed), lower);
-    assert.deepEqual(limitInRefusal({ message, data: {} }, assumed), lower);
   }
   assert.equal(limitInRefusal(new Error("an error of the browser"), assumed), undefined);
 });

@@ -49,24 +49,16 @@ def test_a_track_is_missing_only_if_it_fits_on_no_connection_beside_the_earlier_
 
 
 @pytest.mark.parametrize(
-    ("text", "name", "value", "lower"),
+    ("name", "value", "lower"),
     [
-        ("a participant can have at most 4 consumers", "consumers", 4, {"consumers": 4}),
-        ("a participant can have at most 1000 consumers", "consumers", 1000, {}),
-        ("a participant can have at most 2 transports to the media node", "mediaTransports", 2, {"mediaTransports": 2}),
-        ("a participant can have at most 2 peer-to-peer connections", "transports", 2, {}),
-        ("an SDP can have at most 7000 bytes", "sdpBytes", 7000, {"sdpBytes": 7000}),
-        (
-            "an SDP can have at most 8000 bytes",
-            "sdpBytes",
-            8000,
-            {"sdpBytes": 6000},
-        ),  # sections are larger than planned
+        ("consumers", 4, {"consumers": 4}),
+        ("consumers", 1000, {}),
+        ("mediaTransports", 2, {"mediaTransports": 2}),
+        ("transports", 2, {}),
+        ("sdpBytes", 7000, {"sdpBytes": 7000}),
+        ("sdpBytes", 8000, {"sdpBytes": 6000}),  # sections are larger than planned
     ],
 )
-def test_limit_comes_from_the_data_of_a_refusal_or_from_the_text_of_release_0_4(
-    text: str, name: str, value: int, lower: dict[str, int]
-) -> None:
-    current = RequestRefused("method", 0, "at most 1 bytes", {"limit": {"name": name, "max": value}})
-    for error in current, RequestRefused("method", 0, text, {}):
-        assert limit_in_refusal(error, Limits(sdp_bytes=8000)) == lower
+def test_limit_comes_from_the_data_of_a_refusal(name: str, value: int, lower: dict[str, int]) -> None:
+    error = RequestRefused("method", 0, "at most 1 bytes", {"limit": {"name": name, "max": value}})
+    assert limit_in_refusal(error, Limits(sdp_bytes=8000)) == lower

@@ -161,7 +161,7 @@ async def test_client_reports_its_own_producer_as_closed_if_a_room_snapshot_lack
 @pytest.mark.parametrize(
     ("known", "expected"),
     [({"a": 1, "b": 17, "c": 23}, [17, 23]), ({}, [39, 40]), ({"c": 23}, [39, 40])],
-    ids=["known", "node of 0.7", "kept by 0.7"],
+    ids=["known", "unknown", "partly known"],
 )
 async def test_only_messages_from_before_the_first_join_lack_a_sequence_number(
     node: ScriptedNode, known: dict[str, int], expected: list[int]

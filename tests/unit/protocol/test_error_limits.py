@@ -57,7 +57,7 @@ def refusal_of(client: Client, method: str, **params: Any) -> Refusal:
 
 
 @pytest.mark.parametrize("binary", [False, True])
-def test_refusals_name_the_limits_of_the_join_result_and_keep_the_texts_that_release_0_4_parses(binary: bool) -> None:
+def test_refusals_name_the_limits_of_the_join_result(binary: bool) -> None:
     limits = {"consumers_per_peer": 1, "media_transports_per_peer": 1, "sdp_bytes": 5000}
     stage = Stage(node_settings(limits=limits))
     alice, bob = stage.enter("alice"), stage.connect(binary=binary)

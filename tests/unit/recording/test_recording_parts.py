@@ -21,7 +21,7 @@ from palaver.admin import AdminResponse
 from palaver.admin.requests import AdminRequest, decode_request, encode_result
 from palaver.base.tasks import cancel_and_wait
 from palaver.protocol.errors import ProtocolError
-from palaver.protocol.mixes import EgressOptions, EgressWebhook, Mix, Mp4Options, Period, RecordingPart
+from palaver.protocol.mixes import Mix, Mp4Options, Period, RecordingPart
 from palaver.protocol.object_store import S3Store, store_problem
 from palaver.protocol.sdp.local_candidates import is_marked, mark_offer
 from palaver.recording import lifecycle, mixes, part_folder
@@ -131,20 +131,6 @@ async def test_lost_part_fails_the_recording_and_each_late_node_announces_the_co
         nodes.start(name)
         mix = await nodes.final_event()
         assert (mix.state, mix.gaps) == (state, [gap])
-
-
-async def test_result_from_a_node_that_has_dropped_the_webhooks_of_an_egress_is_announced_again_once(
-    nodes: Nodes, tmp_path: Path
-) -> None:
-    options = EgressOptions(webhooks=[EgressWebhook("https://a.test")])
-    for folder in tmp_path.glob("[ab]/monday"):
-        part_folder.write_status(folder, replace(part_folder.read_status(folder), egress=options))
-    for name in "cba":
-        nodes.events[:] = [event for event in nodes.events if event not in nodes.finals]
-        nodes.start(name, wait_seconds=0.05)
-        await nodes.final_event()
-    (repeated,) = (event.details for event in nodes.events if event.event == "mix_updated")
-    assert (repeated.is_final, repeated.egress) == (True, options)
 
 
 @pytest.mark.parametrize("order", ["d a b c", "a b c d"])

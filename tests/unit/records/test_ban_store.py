@@ -178,23 +178,6 @@ def test_ban_file_of_an_earlier_release_is_upgraded_to_store_tombstones_of_lifte
     ledger.close()
 
 
-def test_ban_can_be_lifted_in_a_custom_storage_without_tombstone_support() -> None:
-    class Earlier:
-        """With what the port had in the first release."""
-
-        def __init__(self) -> None:
-            kept = MemoryBanStorage()
-            self.load, self.record, self.erase = kept.load, kept.record, kept.erase
-            self.purge, self.news = kept.purge, kept.read_changes
-
-    ledger = Earlier()
-    rulings = DirectBanStore(ledger, LiveSettings(node_settings()))  # type: ignore[arg-type]
-    rulings.add([ban("b1", 4e9)])
-    rulings.lift("b1")
-    rulings.check_ban("bob", "room", NOW)
-    assert list(ledger.load()) == []
-
-
 # --- of several workers, who share a file ---
 
 

@@ -35,7 +35,7 @@ def test_update_producer_refuses_a_backup_mid_if_the_producer_has_no_backup_code
 
 
 @pytest.mark.parametrize("allow", [None, ["bob"]])
-def test_room_snapshot_restores_an_encrypted_producer_from_the_fields_of_release_0_7(
+def test_room_snapshot_restores_an_encrypted_producer_from_the_fields_of_release_0_8(
     stage: Stage, allow: list[str] | None
 ) -> None:
     alice, bob = stage.enter("alice"), stage.enter("bob")

@@ -13,7 +13,7 @@ export interface ErrorData {
     retry?: Retry;
     /** Delay after which the same request may succeed, in ms; null if the node does not know. */
     afterMs?: number | null;
-    /** Limit that the request exceeds. Nodes before release 0.5 send none. */
+    /** Limit that the request exceeds. */
     limit?: ExceededLimit;
     [more: string]: unknown;
 }

@@ -72,7 +72,7 @@ class LeaseKeeper {
         const hold = { peer: this.#peer, number, ttlMs, leftMs, timers: [] };
         if (!this.#isLive(name, hold))
             this.#end(name);
-        if (this.#ended.has(keyOf(hold)) || (params.number ?? number) !== number)
+        if (this.#ended.has(keyOf(hold)))
             return this.#drop(name, hold, true);
         if (!this.#peer || leftMs() <= minShare * askedMs)
             return;

@@ -17,7 +17,7 @@ export type MissingReason = keyof Limits | "client";
 /** Limits of a node that announces none. */
 export declare const DEFAULT_LIMITS: Limits;
 /** Return the limit that a refusal names, if that limit is lower than assumed. */
-export declare function limitInRefusal({ message, data }: Partial<WireError>, assumed: Limits): Partial<Limits> | undefined;
+export declare function limitInRefusal({ data }: Partial<WireError>, assumed: Limits): Partial<Limits> | undefined;
 /** Limits on receiving. `connections` is what the sending connection leaves of `mediaTransports`. */
 export type Capacity = Omit<Limits, "mediaTransports"> & {
     connections: number;

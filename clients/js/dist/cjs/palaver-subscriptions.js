@@ -6,13 +6,10 @@ exports.spareSections = spareSections;
 exports.nextBatch = nextBatch;
 exports.nextStep = nextStep;
 exports.DEFAULT_LIMITS = { consumers: 1000, mediaTransports: 8, sdpBytes: 200 * 1024 };
-function limitInText(message = "") {
-    const names = { consumers: "consumers", transports: "mediaTransports", bytes: "sdpBytes" };
-    const [, max, unit = ""] = /at most (\d+) (\w+)/.exec(message) ?? [];
-    return { name: names[unit], max: Number(max) };
-}
-function limitInRefusal({ message, data }, assumed) {
-    const { name = "", max } = data?.limit ?? limitInText(message);
+function limitInRefusal({ data }, assumed) {
+    if (!data?.limit)
+        return;
+    const { name, max } = data.limit;
     if (max < assumed[name])
         return { [name]: max };
     return name === "sdpBytes" ? { sdpBytes: Math.floor(assumed.sdpBytes * 0.75) } : undefined;

@@ -74,7 +74,7 @@ export declare class Palaver extends Emitter<ClientEvents> {
     iceServers: RTCIceServer[];
     /** Round-trip time of the last heartbeat, in ms; null before the first heartbeat. */
     rttMs: number | null;
-    /** Limits of the room's node on what a call receives. Empty for a node before release 0.4.0. */
+    /** Limits of the room's node on what a call receives. Empty before the join. */
     limits: Partial<Limits>;
     /** `url` is the gateway's address, `wss://…/v1` or `https://…/v1`. The option `WebSocket` replaces the global class. */
     constructor(url: string, { WebSocket }?: {

@@ -1,4 +1,4 @@
-"""Format version of stored JSON and MessagePack documents, in a top-level field that release 0.7 ignores."""
+"""Format version of stored JSON and MessagePack documents, in a top-level field."""
 
 from contextlib import suppress
 from pathlib import Path

@@ -53,7 +53,7 @@ def _check_certificate(
         return
     if error is not None and error.verify_code != CERTIFICATE_EXPIRED:
         yield Finding(explain_error(error.verify_code, error.verify_message, what=what, file=file, host=host))
-    elif target.running is None or not target.running.reports_issues:
+    elif target.running is None:
         yield from check_expiry(first.not_valid_after_utc, datetime.now(UTC), what, warning_seconds_for(pem))
     if target.running is not None and not target.running.is_overloaded:
         yield from _check_served_certificate(url, first.public_bytes(Encoding.DER), _reloading_process(target), what)

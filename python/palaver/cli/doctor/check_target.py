@@ -26,22 +26,17 @@ class RunningNode(Struct, frozen=True):
     """URL of the node's HTTP port for the admin API, health checks and metrics."""
 
     @property
-    def reports_issues(self) -> bool:
-        """Whether the node reports its health issues. Earlier releases do not."""
-        return self.report.attention is not None
-
-    @property
     def is_overloaded(self) -> bool:
         """Whether the node reports an overload. New connections then wait at its gateway, so a timeout shows no other fault."""
         return self.has_issue("overload")
 
     def has_issue(self, *kinds: str) -> bool:
-        return any(issue.kind in kinds for issue in self.report.attention or ())
+        return any(issue.kind in kinds for issue in self.report.attention)
 
     @property
     def lacks_certificate(self) -> bool:
         """Whether the node reports a missing or expired certificate. TLS clients then fail, which shows no other fault."""
-        issues = self.report.attention or ()
+        issues = self.report.attention
         return any(issue.kind == "certificate" and issue.message.startswith("the gateway has no") for issue in issues)
 
 

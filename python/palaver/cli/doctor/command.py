@@ -103,7 +103,7 @@ def _running_node(state_dir: Path | None, timeout: float) -> tuple[str, CheckTar
 
     from palaver.admin import NodeSetupReport
     from palaver.cli.doctor.check_target import CheckTarget, RunningNode
-    from palaver.cli.doctor.finding import Finding, judge_remark
+    from palaver.cli.doctor.finding import judge_remark
     from palaver.settings.load import settings_of_node
 
     directory = find_node_directory(state_dir)
@@ -117,8 +117,5 @@ def _running_node(state_dir: Path | None, timeout: float) -> tuple[str, CheckTar
         raise NodeError(f"{node.url}: {OLDER_RELEASE} ({error})") from None
     settings = settings_of_node(report.settings)
     findings = [judge_remark(remark) for remark in report.remarks]
-    # Earlier releases do not report health issues.
-    if report.not_ready is not None and report.attention is None:
-        findings.append(Finding(f"the node is not ready for clients: {report.not_ready} (/readyz)"))
     target = CheckTarget(settings, Path(settings.node.state_dir), RunningNode(report, node.get, node.url))
     return f"node {report.pid} at {report.gateway}", target, findings

@@ -15,7 +15,7 @@ from palaver.settings.addresses import redacted_source
 
 async def check(target: CheckTarget) -> list[Finding]:
     auth, running = target.settings.auth, target.running
-    if running is not None and running.reports_issues:
+    if running is not None:  # its health issues name unusable key sets
         return []
     reasons = await asyncio.gather(
         *(_key_set_error(replace(auth, jwks=(source,)), target.timeout) for source in auth.jwks)

@@ -13,7 +13,6 @@ from palaver.cli.doctor.cluster import (
     accepts_connection,
     check_loopback_advertised,
     check_own_key,
-    check_ticket,
     reachable_seeds,
 )
 from palaver.cli.doctor.finding import Finding, warning
@@ -77,7 +76,7 @@ async def check(target: CheckTarget) -> list[Finding]:
         run_in_daemon_thread(running.query, "/v1/cluster"),
         run_in_daemon_thread(running.query, "/v1/cluster/members"),
         run_in_daemon_thread(running.query, "/v1/cluster/reachability"),
-        _query_members(running.query, has_joined=not running.has_issue("joining")),
+        _query_members(running.query),
         run_in_daemon_thread(running.query, "/v1/cluster/events", limit=1000),
         _is_reachable(own, target.timeout),
     )
@@ -99,8 +98,6 @@ async def check(target: CheckTarget) -> list[Finding]:
         (event for event in recent["events"] if event["facts"].get("member") not in admitted), time.time()
     )
     findings += check_size(reachability["members"])
-    if not running.reports_issues:
-        findings += check_ticket(view["ticketEnds"], time.time())
     if not is_reachable:
         findings.append(
             Finding(
@@ -111,12 +108,11 @@ async def check(target: CheckTarget) -> list[Finding]:
         )
     if not cluster.nats:
         # The health issue about a refused member names its id and the real cause.
-        refusals = " ".join(issue.message for issue in running.report.attention or () if issue.kind == "release")
+        refusals = " ".join(issue.message for issue in running.report.attention if issue.kind == "release")
         findings += check_links(
             name for node, name in unlinked.items() if node not in reachability["unreachable"] and node not in refusals
         )
-    older_nodes = [node["name"] for node in nodes.get("silent", ()) if node["id"] not in unlinked]
-    findings += check_versions(nodes["about"], older_nodes)
+    findings += check_versions(nodes["about"])
     findings += check_overload(node for node in nodes["about"] if node["id"] != view["nodeId"])
     # The late answer of an overloaded member would look like a wrong clock.
     prompt = [node for node in nodes["about"] if node["id"] == view["nodeId"] or not _overload_of(node)]
@@ -130,23 +126,17 @@ def _has_conflict(target: CheckTarget) -> bool:
     return any(issue.kind in ("ticket", "expired") or issue.message.startswith(CLOCK_CONFLICT) for issue in issues)
 
 
-async def _query_members(query: AdminQuery, *, has_joined: bool) -> tuple[dict[str, str], dict[str, Any]]:
-    """Query a running node, and return the names of members that do not answer it (by id), and all members' /v1/nodes reports."""
-    unlinked = await _members_without_link(query, has_joined=has_joined)
-    return unlinked, await run_in_daemon_thread(query, "/v1/nodes", cluster="true")
+async def _query_members(query: AdminQuery) -> tuple[dict[str, str], dict[str, Any]]:
+    """Return the names of the members that do not answer over their link (by id), and the others' /v1/nodes reports.
 
-
-async def _members_without_link(query: AdminQuery, *, has_joined: bool) -> dict[str, str]:
-    """Return the names of members that do not answer over the TCP link between nodes, by id. Retries for LINK_SECONDS."""
+    The query is repeated for LINK_SECONDS while a member is silent.
+    """
     began = time.monotonic()
     while True:
-        if has_joined:  # members of all releases answer this query
-            page = await run_in_daemon_thread(query, "/v1/rooms", cluster="true", limit=1)
-        else:
-            page = await run_in_daemon_thread(query, "/v1/nodes", cluster="true")
+        page = await run_in_daemon_thread(query, "/v1/nodes", cluster="true")
         silent = {node["id"]: node["name"] or node["id"] for node in page.get("silent", ())}
         if not silent or time.monotonic() - began > LINK_SECONDS:
-            return silent
+            return silent, page
         await asyncio.sleep(0.1)
 
 
@@ -256,13 +246,11 @@ def check_links(names: Iterable[str]) -> Iterator[Finding]:
         )
 
 
-def check_versions(nodes: Iterable[dict[str, Any]], older: Iterable[str]) -> Iterator[Finding]:
-    """Warn if the nodes run different versions. `older` names the nodes that are too old to report their version."""
+def check_versions(nodes: Iterable[dict[str, Any]]) -> Iterator[Finding]:
+    """Warn if the nodes run different versions."""
     names_by_version: dict[str, list[str]] = {}
     for node in nodes:
         names_by_version.setdefault(node["version"], []).append(node["name"])
-    for name in older:
-        names_by_version.setdefault("an earlier release", []).append(name)
     if len(names_by_version) > 1:
         summary = "; ".join(
             f"{version}: {', '.join(sorted(names))}" for version, names in sorted(names_by_version.items())

@@ -27,7 +27,7 @@ class Greeting(Struct, frozen=True):
     ticket: bytes = b""
     version: int = VERSION
     name: str = ""
-    """Unverified name of the sender, for health issues. Release 0.7 sends none."""
+    """Unverified name of the sender, for health issues."""
 
 
 class MemberAdmission:

@@ -35,7 +35,8 @@ class Greeting(Struct):
     version: int = VERSION
     """Newest protocol version of the sender. Both sides use the lower of their versions."""
     ticket: bytes | None = None
-    """Admission ticket of the sender, or empty if its cluster needs none. None from release 0.7."""
+    """Admission ticket of the sender, or empty if its cluster needs none. None from a node before release 0.8, which still gets a
+    link, so that its status can name the cause of its refusal."""
 
 
 class HandshakeProof(Struct):

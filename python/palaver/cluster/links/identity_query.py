@@ -1,7 +1,7 @@
 """Query by which a process finds a twin (another process with its key), or learns which node runs at an address.
 
 Members prefer the later of two processes with one key, so a starting node must ask without announcing itself. A plain query
-changes nothing at its receiver. Over TCP, a query takes the place of a link's Greeting; releases before 0.7 close the connection.
+changes nothing at its receiver. Over TCP, a query takes the place of a link's Greeting.
 
 | message | from | to | purpose |
 |---|---|---|---|
@@ -54,7 +54,7 @@ class _Message(Struct, frozen=True):
     drain_token: bytes = b""
     """Random id of the process that sends an answer, or that a query asks to drain. No later process obeys a replayed request."""
     checked_at: float | None = None
-    """Sender's Unix time in a ticket check and its answer, in seconds. Release 0.7 treats a check as a plain query."""
+    """Sender's Unix time in a ticket check and its answer, in seconds."""
 
 
 class IdentityAnswer(Struct, frozen=True):
@@ -66,7 +66,7 @@ class IdentityAnswer(Struct, frozen=True):
     is_running: bool
     """Whether the sender gets signs of life from a process with the asking node's key."""
     drain_token: bytes
-    """Argument of `new_query` that makes a twin drain. Empty if the sender knows no drain requests, as in release 0.7."""
+    """Argument of `new_query` that makes a twin drain. Empty if the sender takes no drain requests."""
 
 
 class TwinReplacement:

@@ -58,7 +58,7 @@ class _Peer(Struct):
 
     process: NodeIncarnation
     greeting: Greeting | None
-    """Greeting with the best known ticket. Release 0.7 shows none in a handshake over TCP or through a relay."""
+    """Greeting with the best known ticket. None if the handshake had none (`handshake.Greeting.ticket`)."""
     own_greeting: Greeting
     """Greeting of this node at the last review of the link."""
     seen_at: float

@@ -60,9 +60,9 @@ class Invitation(Struct, frozen=True, array_like=True):
     private_key: bytes = b""
     """Private key of the node. Empty if the node has its own key."""
     name: str = ""
-    """Name of the node, unless it sets node.name. Releases before 0.4 ignore this field."""
+    """Name of the node, unless it sets node.name."""
     worker_tickets: dict[bytes, bytes] = {}
-    """Admission tickets of the workers after the first, by public key. Releases before 0.6 ignore this field."""
+    """Admission tickets of the workers after the first, by public key."""
 
     @property
     def not_after(self) -> int:

@@ -130,7 +130,7 @@ class RoomCensus:
         can_complete = may_own and weights and all(map(self.roster.has_status, members))
         digest = _digest(members | {self.links.me}, weights) if can_complete else b""
         self._uses_tally = len(members) > FEW_MEMBERS
-        if digest and self._uses_tally:  # release 0.7 agrees to a tally only with this suffix
+        if digest and self._uses_tally:  # release 0.8 agrees to a tally only with this suffix
             digest += b"+"
         if (members, digest) == (self._members, self._digest):
             return False

@@ -35,7 +35,7 @@ LOST_URL_SECONDS: Final = 3600.0
 PROBE_NUMBER: Final = 0
 """Reserved `ReplicationAckRequest.number` for requests that only check whether a member answers."""
 DEFAULT_REGION: Final = "local"
-"""Default of `node.region`. It is announced as no region, as by all earlier releases."""
+"""Default of `node.region`. It is announced as no region, as by release 0.8."""
 LOAD_FIGURES: Final = ("load", "scarcest_resource", "media_capacity", "delays_resumes", "is_media_overloaded")
 """Fields of a node's status that change often, and do not decide about the owners and successors of rooms."""
 PLACEMENT_FIGURES: Final = ("is_full", "spare_sessions", "max_spare_sessions", "is_busy_with_media")

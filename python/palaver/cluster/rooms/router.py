@@ -184,7 +184,6 @@ class RoomRouter:
             soon=soon,
             later=later,
             term_of=self.ownership.term,
-            has_feature=self.roster.has_feature,
             is_sibling=is_sibling,
         )
         self.remote_clients = RemoteClients(

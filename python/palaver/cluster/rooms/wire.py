@@ -20,22 +20,20 @@ from palaver.rooms.peer_to_peer import Key
 PIECE_BYTES: Final = MAX_MESSAGE_BYTES // 2
 """Size of the pieces of a message that is too long for a link, in bytes."""
 
-OLDEST_RELEASE: Final = "0.7"
+OLDEST_RELEASE: Final = "0.8"
 """Earliest release whose nodes share a cluster with this one."""
 REQUIRED_FEATURES: Final = frozenset(
     {"audience", "census", "census-tally", "decisions", "placement"}
-    | {"replica-batches", "replica-slices", "rules", "shared-frames", "turn-records"}
+    | {"replica-batches", "replica-slices", "room-counters", "rules", "shared-frames", "turn-records"}
 )
-"""Features of OLDEST_RELEASE. A member that lacks one is refused. That release still checks each of them."""
+"""Features of OLDEST_RELEASE. A member that lacks one is refused, and that release refuses members in the same way."""
 CONSENSUS: Final = "consensus"
 """Feature of a node that asks a leader about leases. Members without the feature vote unanimously."""
-ROOM_COUNTERS: Final = "room-counters"
-"""Feature of a successor that applies `ReplicatedCounters`."""
 USER_TICKETS: Final = "user-tickets"
 """Feature of a node that shows a ticket from its user's secret in a cluster on loopback without other credentials."""
 NAMES: Final = "names"
 """Feature of a node that takes part in the relay of names."""
-FEATURES: Final = REQUIRED_FEATURES | {CONSENSUS, NAMES, ROOM_COUNTERS, USER_TICKETS}
+FEATURES: Final = REQUIRED_FEATURES | {CONSENSUS, NAMES, USER_TICKETS}
 """Additions to this protocol that this release understands. A node must use one that is not required only with members that
 announce it, because earlier releases skip unknown messages silently."""
 TRANSLATED_SDP: Final = "translated-sdp"
@@ -260,7 +258,7 @@ class ConsensusStatus(Message, frozen=True):
     doubtful_seconds: float = 0.0
     """Time for which a lease may still run that the log lacks."""
     log_state: str = ""
-    """One of "empty", "stored" (its process has seen no leader yet) and "confirmed". Unset without a log, and in release 0.7."""
+    """One of "empty", "stored" (its process has seen no leader yet) and "confirmed". Unset without a log."""
     disk_problem: str = ""
     """Reason why the sender cannot store votes in time. The sender still answers heartbeats."""
     write_seconds: float = 0.0
@@ -312,7 +310,7 @@ class VoterStatus(Message, frozen=True):
     machine: str
     name: str
     unused_lists: tuple[Any, ...]
-    """Always empty. Release 0.7 requires this field and the next two."""
+    """Always empty. Release 0.8 requires this field and the next two."""
     unused_list: Any
     unused_flag: bool
     is_leaving: bool

@@ -108,10 +108,11 @@ class EgressService:
     async def _start(self, request: api.RoomCompositeEgressRequest, room: str, room_id: str) -> Mix | None:
         """Start a recording and return its mix, or None if the room is recorded already."""
         body, key, options = recording_request(request, room, room_id, datetime.now(UTC))
-        operation = "startEgress" if options.has_effect else "startRecording"
         arguments = {"key": key, "egress": msgspec.json.encode(options).decode()}
         try:
-            result = await self._call(operation, StartRecordingResult, room=room, body=body, door_arguments=arguments)
+            result = await self._call(
+                "startRecording", StartRecordingResult, room=room, body=body, door_arguments=arguments
+            )
         except TwirpError as error:
             if error.code == "already_exists":  # the admin API's `conflict`, for a peer-to-peer call
                 raise TwirpError("failed_precondition", str(error)) from None

@@ -414,7 +414,7 @@ def describe_room(view: RoomView) -> Room:
         name=view.id,
         metadata=view.attributes.get(LIVEKIT_METADATA, ""),
         max_participants=as_uint32(view.max_peers or 0),
-        num_participants=view.participants - (view.dependents or view.recorders),  # release 0.7 only counts recorders
+        num_participants=view.participants - view.dependents,
         num_publishers=view.publishers,
         empty_timeout=as_uint32(WAIT_SECONDS if view.wait_s is None else view.wait_s),
         departure_timeout=as_uint32(view.empty_s or 0),

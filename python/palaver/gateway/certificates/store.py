@@ -123,7 +123,7 @@ class CertificateStore:
         self._history_key = f"{self._domain} {settings.directory}"
 
     def check_formats(self) -> None:
-        """Raise StartError if a file has a newer format. Format 1 has no version field, which 0.7 would take for an order."""
+        """Raise StartError if a file has a newer format. Format 1 has no version field."""
         for file in (self.order_file, self.history_file):
             with suppress(SettingsError):  # the reader of the file reports the error
                 check_document(file, read_private(file) or b"")

@@ -65,7 +65,7 @@ export class SpeechReporter {
     send;
     /** Time and interval of the latest report, in ms. */
     #latest = { at: 0, intervalMs: 0 };
-    /** Whether the node holds a report until its end is reported. Nodes before release 0.7.0 do not. */
+    /** Whether the node holds a report until its end is reported. It holds none while it detects speech itself, or the user is muted. */
     #needsEnd = false;
     #endTimer;
     constructor(send) {

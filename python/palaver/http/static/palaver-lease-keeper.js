@@ -82,8 +82,8 @@ export class LeaseKeeper {
         const hold = { peer: this.#peer, number, ttlMs, leftMs, timers: [] };
         if (!this.#isLive(name, hold))
             this.#end(name);
-        if (this.#ended.has(keyOf(hold)) || (params.number ?? number) !== number)
-            return this.#drop(name, hold, true); // 0.5 ignores `number`
+        if (this.#ended.has(keyOf(hold)))
+            return this.#drop(name, hold, true);
         if (!this.#peer || leftMs() <= minShare * askedMs)
             return;
         const isCurrent = () => this.#holds.get(name) === hold;

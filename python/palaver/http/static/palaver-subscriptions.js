@@ -1,15 +1,11 @@
 /** Rules of an SFU call for the producers that it subscribes to, and for the connection that carries each of them. Does no I/O. */
 /** Limits of a node that announces none. */
 export const DEFAULT_LIMITS = { consumers: 1000, mediaTransports: 8, sdpBytes: 200 * 1024 };
-/** Return the `limit` for a refusal by a node of release 0.3 or 0.4, where only the text tells the limits apart. */
-function limitInText(message = "") {
-    const names = { consumers: "consumers", transports: "mediaTransports", bytes: "sdpBytes" };
-    const [, max, unit = ""] = /at most (\d+) (\w+)/.exec(message) ?? [];
-    return { name: names[unit], max: Number(max) };
-}
 /** Return the limit that a refusal names, if that limit is lower than assumed. */
-export function limitInRefusal({ message, data }, assumed) {
-    const { name = "", max } = data?.limit ?? limitInText(message);
+export function limitInRefusal({ data }, assumed) {
+    if (!data?.limit)
+        return;
+    const { name, max } = data.limit;
     if (max < assumed[name])
         return { [name]: max };
     // An offer above a known limit means that this browser writes larger sections than planned.

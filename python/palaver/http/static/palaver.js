@@ -56,7 +56,7 @@ export class Palaver extends Emitter {
     iceServers = [];
     /** Round-trip time of the last heartbeat, in ms; null before the first heartbeat. */
     rttMs = null;
-    /** Limits of the room's node on what a call receives. Empty for a node before release 0.4.0. */
+    /** Limits of the room's node on what a call receives. Empty before the join. */
     limits = {};
     #WebSocket;
     /** Socket that has the session, or on which the client joins or resumes. */

@@ -29,7 +29,7 @@ class AuthResult(Result, omit_defaults=False):
     grace_ms: int
     limits: dict[str, int]
     role: Role | UnsetType = UNSET
-    """Role that the token or invitation names. Nodes before 0.6 omit it."""
+    """Role that the token or invitation names."""
 
 
 class ValidateToken(Params):

@@ -3,7 +3,7 @@
 All workers of a node share one file. Triggers log the id of each inserted or deleted ban or revocation ("ruling") in the table
 "changes", and each process remembers the last row that it has read.
 
-Lifted bans and prepared rooms have separate tables. Earlier releases ignore these tables and can still read the active bans.
+Lifted bans and prepared rooms have separate tables.
 """
 
 import contextlib
@@ -281,9 +281,9 @@ def _execute_for(database: sqlite3.Connection, statement: str, rows: Sequence[tu
 class SqliteRoomSetupStore:
     """RoomSetupStore in the table "entries". Rows are numbered in order of writing, so that workers find new ones.
 
-    Releases before 0.7 read every row, but replace and delete rows by the columns `kind` and `id`, which an active entry
-    fills. An ended entry has a serial number there, because each random key would rewrite a page of the index. So have
-    the snapshots that release 0.8 stored at a stop.
+    An active entry fills the columns `kind` and `id`, by which the next version replaces its row. An ended entry has a serial
+    number there, because each random key would rewrite a page of the index. So have the snapshots that release 0.8 stored
+    at a stop.
     """
 
     def __init__(self, file: SqliteDatabase) -> None:

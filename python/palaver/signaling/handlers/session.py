@@ -432,7 +432,7 @@ class SessionHandler:
             if seat and seat.joined_at > previous.joined_at and not seat.session.has_holder(previous.ticket):
                 end = SessionEnd(CloseCode.REPLACED, JOINED_AGAIN)
         if end is not None:
-            if end.move is None:  # clients of earlier releases obey only a close code
+            if end.move is None:  # the protocol promises the close code, too
                 message.close_after_reply = (end.code, end.text)
             raise ProtocolError("session_ended", end.text, closeCode=end.code, **optional_data(move=end.move)) from None
 

@@ -95,10 +95,9 @@ def test_negotiation_runs_no_python_from_its_first_offer_on() -> None:
     assert_replica_is_current(cluster)
 
 
-def test_successor_without_counters_and_native_connections_has_the_same_replica(
+def test_successor_without_native_connections_has_the_same_replica(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(wire, "FEATURES", wire.FEATURES - {wire.ROOM_COUNTERS})
     cluster = WebhookCluster("a", "b")
     host = join(cluster, "a", "host")
     successor = cluster.nodes[cluster.successor()].router
@@ -116,7 +115,6 @@ def test_successor_without_counters_and_native_connections_has_the_same_replica(
         for sender, request in negotiation(join(cluster, cluster.owner(), "alice"), host):
             sender.receive(request)
     assert (calls["connection_record"], calls["Replica.put_peer_connection"]) == (0, 1)
-    assert successor.replicas["room"].counters is None
     assert_replica_is_current(cluster)
 
 

@@ -56,10 +56,7 @@ class NatsTwinSearch:
         """Update `has_twin`, and ask a twin to drain if this process replaces it. Must not be called after `answer_queries`."""
         twin = await self._ask_twin(client)
         if twin is not None and self._replacement.replaces_twin:
-            if twin.drain_token:
-                await self._ask_twin(client, twin.drain_token)
-            else:  # release 0.7 gives way when the members accept the later process
-                twin = None
+            await self._ask_twin(client, twin.drain_token)
         self.has_twin = twin is not None
 
     async def _ask_twin(self, client: Client, drain_token: bytes = b"") -> IdentityAnswer | None:

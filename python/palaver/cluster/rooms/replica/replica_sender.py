@@ -195,7 +195,6 @@ class ReplicaSender:
         soon: CallSoon,
         later: CallLater,
         term_of: Callable[[str], int],
-        has_feature: Callable[[NodeIncarnation, str], bool],
         is_sibling: Callable[[NodeIncarnation], bool],
     ) -> None:
         self._links = links
@@ -205,7 +204,6 @@ class ReplicaSender:
         self._soon = soon
         self._later = later
         self._term_of = term_of
-        self._has_feature = has_feature
         self._is_sibling = is_sibling
         self.confirmations = PendingReplicationAcks(links, self._send_soon)
         self._members: frozenset[NodeIncarnation] = frozenset()
@@ -642,8 +640,7 @@ class ReplicaSender:
         if fingerprint is not None and fingerprint == state.fingerprint and "" not in dirty.participants:
             if not has_new_counters:
                 return []
-            if self._has_feature(state.successor, wire.ROOM_COUNTERS):
-                return [wire.ReplicatedCounters(room.id, self._term_of(room.id), self._clock(), *counters)]
+            return [wire.ReplicatedCounters(room.id, self._term_of(room.id), self._clock(), *counters)]
         rules, table, is_new, state.fingerprint = room.rules, room.rules.table, room.log.copied is None, fingerprint
         registers = {key: wire.encode(table[key]) if key in table else None for key in dirty.rules or ()}
         rest = wire.encode(replica.RulesRecord(rules.clock_base, rules.is_ordered, rules.standings, rules.returning))

@@ -111,7 +111,7 @@ class ProducerRecord(Record, frozen=True):
     creation_number: int
     encrypted: bool = False
     encrypted_allow: frozenset[str] | None = None
-    """Allow-list of an encrypted producer, whose `allow` is empty in the record. Release 0.7 reads the list here."""
+    """Allow-list of an encrypted producer, whose `allow` is empty in the record. Release 0.8 reads the list here."""
     codec: str = ""
     backup_codec: str = ""
     backup_mid: str | None = None
@@ -241,7 +241,7 @@ class RoomRecord(Record, frozen=True):
     closed: list[str]
     """Ids of recently closed producers, kept so that a moderator's repeated close request succeeds."""
     timer_deadlines: dict[str, float]
-    """Time of each `RoomTimer`. Release 0.7 adds that of the leases."""
+    """Time of each `RoomTimer`."""
     last_leave_reason: LeaveReason
     max_peers: int | None = None
     speakers: SpeakerTracker = field(default_factory=SpeakerTracker)
@@ -275,7 +275,7 @@ UNUSED_FIELDS: Final[dict[str, Any]] = {
     "mix": None,
     "chat_rules": ChatRules(),
 }
-"""Empty values for the fields of a RoomRecord that release 0.7 decodes, but does not need."""
+"""Empty values for the fields of a RoomRecord that release 0.8 decodes, but does not need."""
 NO_PARTS: Final[dict[str, Any]] = {
     info.name: info.default_factory() if info.default is NODEFAULT else info.default
     for info in structs.fields(RoomRecord)
@@ -292,7 +292,7 @@ class RulesRecord(Record, frozen=True):
 
     clock_base: float
     is_ordered: bool
-    """Field that only release 0.7 reads."""
+    """Unused. The field keeps its place, because release 0.8 encodes and decodes fields by position."""
     standings: Standings
     returning: dict[str, float]
 
