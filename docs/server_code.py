@@ -123,19 +123,10 @@ KEYWORDS: Final[dict[str, tuple[type[msgspec.Struct], set[str]]]] = {
 _TYPES_HEAD: Final = '''\
 """Types of the dicts that application servers exchange with nodes. Do not edit: `make docs` generates this file."""
 
-import sys
 from collections.abc import Mapping, Sequence
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Any, Literal, NotRequired
+from typing import Any, Literal, NotRequired, TypedDict
 from uuid import UUID
-
-if TYPE_CHECKING or sys.version_info >= (3, 12):
-    from typing import TypedDict
-else:
-    try:
-        from typing_extensions import TypedDict  # pydantic, and so FastAPI, refuses the TypedDict of Python 3.11
-    except ImportError:
-        from typing import TypedDict
 '''
 _SCALARS: Final = {
     schema.AnyType: "Any",

@@ -39,7 +39,7 @@ def imported() -> set[str]:
                 modules |= {each.name for each in node.names}
             elif isinstance(node, ast.ImportFrom) and node.level == 0 and node.module:
                 modules |= {node.module}
-    optional = {"opentelemetry", "nats", "botocore", "urllib3", "pytest", "typing_extensions"}
+    optional = {"opentelemetry", "nats", "botocore", "urllib3", "pytest"}
     outside = {each.split(".")[0] for each in modules} - sys.stdlib_module_names - {"palaver"} - optional
     homes = distributions_by_module() | {
         "livekit": ["livekit-protocol"],

@@ -43,9 +43,9 @@ def stop_at_shutdown(stopping: asyncio.Event) -> bool:
 
 
 def limit_hypercorn_shutdown() -> None:
-    """Make a Hypercorn on this event loop end its connections after its `graceful_timeout`, as it does on Python 3.11.
+    """Make a Hypercorn on this event loop end its connections after its `graceful_timeout`.
 
-    Hypercorn starts that timeout after `Server.wait_closed`, which from Python 3.12 on waits until all clients have disconnected.
+    Hypercorn starts that timeout after `Server.wait_closed`, which waits until all clients have disconnected.
     """
 
     async def skip_wait() -> None:

@@ -94,7 +94,7 @@ class BlockingCluster:
         """
         thread = self._current_thread()
         if thread is not None and thread.departure is not None and not thread.is_calling_back():
-            thread.ended.wait()
+            thread.join()
             with _process.lock:
                 if self._thread is thread:
                     self._thread = None
@@ -239,7 +239,6 @@ class _MemberThread(threading.Thread):
         self.process = _process
         self.entered: Future[None] = Future()
         """Outcome of entering the cluster."""
-        self.ended = threading.Event()  # before Python 3.13, `join` no longer waits once a signal has interrupted it
         self.has_failed = False
         self.shared_map: SharedMap | None = None
         self.departure: Future[bool] | None = None
@@ -266,7 +265,6 @@ class _MemberThread(threading.Thread):
     def _fail(self, error: Exception) -> None:
         self.has_failed = True
         self.process.threads.discard(self)
-        self.ended.set()
         self.entered.set_exception(error)
 
     def is_calling_back(self) -> bool:
@@ -308,7 +306,10 @@ class _MemberThread(threading.Thread):
                 except StoppedError:
                     self.departure = Future()
                     self.departure.set_result(False)
-        return not self.is_calling_back() and self.ended.wait(timeout) and self.departure.result()
+        if self.is_calling_back():
+            return False
+        self.join(timeout)
+        return not self.is_alive() and self.departure.result()
 
     # --- in this thread ---
 
@@ -323,7 +324,6 @@ class _MemberThread(threading.Thread):
         finally:
             self._loop.close()
             self.process.threads.discard(self)
-            self.ended.set()
 
     async def _run(self) -> None:
         await asyncio.wait([self._serving])

@@ -99,6 +99,7 @@ from msgspec.structs import replace
 from palaver.cli.bench.plan_builder import build_plan
 from palaver.cli.bench.scenario import load_preset, with_options
 from palaver.cli.bench.target import parse_target
+from palaver.native import LoadRun
 
 with socket.create_server(("127.0.0.1", 0)) as server:
     target = parse_target(f"ws://127.0.0.1:{server.getsockname()[1]}")

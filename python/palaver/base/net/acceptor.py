@@ -348,31 +348,23 @@ def open_transport(
     on_failure: Callable[[BaseException], None],
     **tls: Any,
 ) -> asyncio.Future[Any] | None:
-    """Connect an accepted socket to a protocol, like `loop.connect_accepted_socket`, but without the cost of a task.
+    """Connect an accepted socket to a protocol.
 
-    Return a future whose cancellation closes the socket, or None after an immediate failure. `on_failure` gets the exception,
+    Return a task whose cancellation closes the socket, or None after an immediate failure. `on_failure` gets the exception,
     which is CancelledError after a cancellation.
     """
-    opening = loop.connect_accepted_socket(lambda: protocol, client, **tls)
 
-    def finish(_: object) -> None:
+    async def connect() -> None:
         try:
-            opening.send(None)
-        except StopIteration:
-            pass
+            await loop.connect_accepted_socket(lambda: protocol, client, **tls)
         except (Exception, asyncio.CancelledError) as error:
             on_failure(error)
-        else:
-            raise AssertionError("asyncio and uvloop await exactly one future for an accepted socket")
 
-    try:
-        waiter: asyncio.Future[Any] = opening.send(None)
-    except Exception as error:
+    opening = asyncio.Task(connect(), loop=loop, eager_start=True)
+    if opening.done():
         client.close()
-        on_failure(error)
         return None
-    waiter.add_done_callback(finish)
-    return waiter
+    return opening
 
 
 def lowest_reserved_descriptor(reserved: int) -> int:

@@ -138,10 +138,9 @@ def _matches(entry: str, host: str, port: int) -> bool:
 def is_loopback(host: str) -> bool:
     """Return whether a host is a loopback address, or a name that is reserved for one (RFC 6761 § 6.3)."""
     try:
-        address = ipaddress.ip_address(host)
+        return ipaddress.ip_address(host).is_loopback
     except ValueError:
         return f".{host}".endswith(".localhost")
-    return (getattr(address, "ipv4_mapped", None) or address).is_loopback
 
 
 def _is_this_machine(host: str) -> bool:

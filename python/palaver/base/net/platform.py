@@ -12,8 +12,6 @@ from typing import Final
 IS_LINUX: Final = sys.platform == "linux" and "_PALAVER_POSIX_ONLY" not in os.environ
 """Whether the calls of Linux are used. Tests select the fallbacks by the variable."""
 
-IP_PKTINFO: Final = 26 if sys.platform == "darwin" else 8
-"""Socket option and control message for the local IPv4 address of a datagram (ip(7)). Python 3.11 lacks the name."""
 IPV6_RECVPKTINFO: Final[int] = getattr(socket, "IPV6_RECVPKTINFO", 61)
 """Socket option for the local IPv6 address of a datagram (RFC 3542). Some builds of Python for macOS lack the name."""
 TCP_NOTSENT_LOWAT: Final = 0x201 if sys.platform == "darwin" else 25

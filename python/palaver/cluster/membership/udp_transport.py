@@ -4,12 +4,12 @@ import asyncio
 import errno
 import socket as sockets
 from contextlib import suppress
-from socket import AF_INET, AF_INET6, IPPROTO_IP, IPPROTO_IPV6, SOCK_DGRAM, inet_ntop, inet_pton
+from socket import AF_INET, AF_INET6, IP_PKTINFO, IPPROTO_IP, IPPROTO_IPV6, SOCK_DGRAM, inet_ntop, inet_pton
 from typing import Final
 
 from palaver.base.construction import obtained_by
 from palaver.base.net.host_and_port import ANY_ADDRESS
-from palaver.base.net.platform import IP_PKTINFO, IPV6_RECVPKTINFO
+from palaver.base.net.platform import IPV6_RECVPKTINFO
 from palaver.cluster.membership.bootstrap import check_address
 from palaver.cluster.membership.transport import MAX_PAYLOAD_BYTES, DatagramTransport, Inbox, TransportError
 
