@@ -50,7 +50,7 @@ def test_change_selects_the_tests_of_its_areas(paths: list[str], selected: list[
 
 
 def test_areas_that_do_not_fit_into_the_time_are_named_with_their_command() -> None:
-    packages = ("client", "media", "rtc", "sharing", "app")
+    packages = ("client", "media", "rtc", "cluster/rooms", "app")
     plan = check.plan_for(f"python/palaver/{package}/module.py" for package in packages)
     assert next(iter(plan.selected)) == "media"
     assert sum(area.minutes for area in plan.selected.values()) <= check.SLOW_MINUTES

@@ -106,13 +106,15 @@ def files_of(area: Area) -> set[str]:
 
 
 def area_of(path: str) -> str | None:
-    """Return the name of the area that lists a source file, or None. As in a shell, a wildcard matches no slash."""
+    """Return the name of the area that lists a source file most closely, or None. As in a shell, a wildcard matches no slash."""
     parts = path.split("/")
-    for name, area in AREAS.items():
-        for pattern in (source.split("/") for source in area.sources):
-            if len(pattern) <= len(parts) and all(map(fnmatchcase, parts, pattern, strict=False)):
-                return name
-    return None
+    patterns = ((name, source.split("/")) for name, area in AREAS.items() for source in area.sources)
+    matches = [
+        (name, len(pattern))
+        for name, pattern in patterns
+        if len(pattern) <= len(parts) and all(map(fnmatchcase, parts, pattern, strict=False))
+    ]
+    return max(matches, key=lambda match: match[1], default=(None, 0))[0]
 
 
 def users_of(helper: str) -> list[str]:
