@@ -12,4 +12,5 @@ async def count(job):
                 await client.say(f"{words} words so far")
 
 
-palaver.worker.run("counter", count)
+if __name__ == "__main__":
+    palaver.worker.run("counter", count)

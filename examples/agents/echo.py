@@ -30,4 +30,5 @@ async def echo(job):
     await runner.run()
 
 
-palaver.worker.run("echo", echo)
+if __name__ == "__main__":
+    palaver.worker.run("echo", echo)

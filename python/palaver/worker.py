@@ -8,7 +8,8 @@
             await client.say("Hello!")
             await job.ended()
 
-    palaver.worker.run("greeter", greet)
+    if __name__ == "__main__":  # the children of a process pool import this file
+        palaver.worker.run("greeter", greet)
 
 Any number of workers can register with the same name. If one of them fails, another worker continues its jobs.
 """

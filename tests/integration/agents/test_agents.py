@@ -1,5 +1,6 @@
 """Agents of real worker processes: if a worker dies, another one continues in the same seat."""
 
+import ast
 import asyncio
 import json
 import time
@@ -97,6 +98,15 @@ async def test_documented_word_counting_agent_keeps_its_count_after_its_worker_e
                 worker.terminate()
                 assert await worker.wait() == 0
                 await wait_until(lambda: all(peer.suspended for peer in alice.room.peers.values()))
+
+
+@pytest.mark.quick
+@pytest.mark.parametrize("section", ["Run agents", "Agents made with Pipecat"])
+def test_documented_agent_starts_no_worker_in_the_child_of_a_process_pool(section: str) -> None:
+    """Such a child imports the program under another name than `__main__`."""
+    (program,) = code_blocks("docs/agents.md", "python", section)
+    (start,) = (code for code in map(ast.unparse, ast.parse(program).body) if "palaver.worker.run(" in code)
+    assert start.startswith("if __name__ == '__main__':")
 
 
 async def test_agents_are_dispatched_by_token_or_setting_and_listed_for_operators() -> None:
