@@ -357,7 +357,7 @@ def test_subclasses_pass_their_settings_to_the_native_constructors():
 @pytest.mark.parametrize("base", [object, FailureDetector])
 def test_node_suspects_whom_its_own_detector_suspects_until_the_member_answers(base):
     class Listed(base):
-        def record_heartbeat(self, node_id):
+        def record_heartbeat(self, node_id: NodeId):  # noqa: F821 (like a type that only mypy imports)
             heard.add(node_id)
 
         def check_suspicion(self, node_id):

@@ -1,7 +1,10 @@
 """App, the collection of an application's methods and callbacks."""
 
+from __future__ import annotations  # `inspect.signature` would evaluate the names that only mypy imports
+
 import inspect
 import zlib
+from annotationlib import Format
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from functools import partial
@@ -211,13 +214,17 @@ def _call_without_params(
 
 
 def _signature(function: Callable[..., object]) -> inspect.Signature:
-    """Return the signature of a function, or that of the wrapped function if a decorator only passes its arguments on."""
-    own = inspect.signature(function, follow_wrapped=False)
+    """Return the signature of a function, or that of the wrapped function if a decorator only passes its arguments on.
+
+    An annotation may name a type that is defined later, or imported only for mypy.
+    """
+    read = partial(inspect.signature, function, annotation_format=Format.FORWARDREF)
+    own = read(follow_wrapped=False)
     is_variadic = any(argument.kind is argument.VAR_POSITIONAL for argument in own.parameters.values())
     wrapped = getattr(function, "__wrapped__", None)
     if not is_variadic or wrapped is None:
         return own
-    return inspect.signature(function) if inspect.ismethod(function) else _signature(wrapped)
+    return read() if inspect.ismethod(function) else _signature(wrapped)
 
 
 def _positional_arguments(method: str, handler: Callable[..., object]) -> list[inspect.Parameter]:

@@ -1,5 +1,7 @@
 """ASGI application that serves a node's WebSocket and browser scripts at the port of a web server."""
 
+from __future__ import annotations  # `inspect.signature` would evaluate the names that only mypy imports
+
 import asyncio
 import logging
 import traceback

@@ -1,5 +1,7 @@
 """Handle of a node for the application that runs in the node's process."""
 
+from __future__ import annotations  # `inspect.signature` would evaluate the names that only mypy imports
+
 from typing import TYPE_CHECKING, NamedTuple, Unpack
 
 from palaver.app.room_handle import RoomHandle

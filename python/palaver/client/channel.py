@@ -1,5 +1,7 @@
 """Named channel for text and bytes to the peers of a peer-to-peer room. Does not import aiortc."""
 
+from __future__ import annotations  # `inspect.signature` would evaluate the names that only mypy imports
+
 import asyncio
 import logging
 from collections import deque

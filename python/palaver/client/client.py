@@ -1,5 +1,7 @@
 """Client API: connection, room, requests, events and media of one participant."""
 
+from __future__ import annotations  # `inspect.signature` would evaluate the names that only mypy imports
+
 import asyncio
 import contextlib
 import random

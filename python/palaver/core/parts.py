@@ -3,6 +3,7 @@
 import asyncio
 import logging
 import threading
+from annotationlib import Format
 from base64 import b64decode, b64encode
 from inspect import signature
 from typing import Any, Final
@@ -25,7 +26,8 @@ class NodeParts:
     def __init__(self, cluster: str, transport: Any, detector: Any) -> None:
         _members(transport, "send", "receive", "peers")
         methods = _members(detector, "record_heartbeat", "check_suspicion")
-        self._takes_now = all("now" in signature(method).parameters for method in methods)
+        signatures = (signature(method, annotation_format=Format.FORWARDREF) for method in methods)
+        self._takes_now = all("now" in described.parameters for described in signatures)
         self._cluster, self.transport, self._detector = cluster, transport, detector
         self._heartbeats: dict[str, float] = {}
         self._addresses: dict[str, str | None] = {}  # of the members behind the transport's peers

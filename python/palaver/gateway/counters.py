@@ -1,5 +1,7 @@
 """Counters of the gateway, as plain integers for speed. A metrics collector reads them."""
 
+from __future__ import annotations  # `inspect.signature` would subscript a class that is generic only for mypy
+
 from collections import Counter
 from typing import Any
 

@@ -1,5 +1,7 @@
 """Protocol errors: code, stable reason, message, and advice whether to retry (protocol.md § 3)."""
 
+from __future__ import annotations  # `inspect.signature` would evaluate the names that only mypy imports
+
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, Final, Literal

@@ -1,5 +1,7 @@
 """Blocking client for the admin API. Do not edit: `make docs` derives this file from async_admin.py."""
 
+from __future__ import annotations  # `inspect.signature` would evaluate the names that only mypy imports
+
 import ssl
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Unpack, cast

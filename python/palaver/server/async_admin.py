@@ -1,5 +1,7 @@
 """Client for the admin API on asyncio. `make docs` derives admin.py from this file, by removing `async` and `await`."""
 
+from __future__ import annotations  # `inspect.signature` would evaluate the names that only mypy imports
+
 import ssl
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Unpack, cast

@@ -1,5 +1,7 @@
 """Errors and warnings of `palaver.server`."""
 
+from __future__ import annotations  # `inspect.signature` would evaluate the names that only mypy imports
+
 from typing import TYPE_CHECKING, Any
 
 from palaver.errors import PalaverError

@@ -1,5 +1,7 @@
 """Tokens for participants, and the signed requests of nodes: webhooks and join authorization."""
 
+from __future__ import annotations  # `inspect.signature` would evaluate the names that only mypy imports
+
 import base64
 import hmac
 import json

@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from datetime import date
 from functools import partial, wraps
-from typing import Annotated, Literal, TypedDict
+from typing import TYPE_CHECKING, Annotated, Literal, TypedDict
 
 import msgspec
 import pydantic
@@ -21,6 +21,9 @@ from palaver.client import RequestRefused, connect
 from palaver.features.app_methods.methods import MAX_CALLS_PER_CLIENT, MAX_PARAMS_BYTES, MAX_RESULT_BYTES
 from palaver.node import app_calls
 from palaver.server import AdminError
+
+if TYPE_CHECKING:
+    from palaver.app import RunningNode
 
 
 @asynccontextmanager
@@ -469,3 +472,27 @@ async def test_an_app_refuses_a_method_that_its_running_node_would_not_get():
     async with node_of(app):
         with pytest.raises(RuntimeError, match="already started"):
             app.method(role="participant")(plain)
+
+
+async def test_annotations_of_callbacks_may_name_types_that_only_mypy_imports() -> None:
+    app = App("greeting")
+
+    @dataclass
+    class Greeting:
+        name: str
+
+    @app.on_join
+    async def admit(node: RunningNode, join):
+        return {"admit": True}
+
+    @app.method("greet", role="participant")
+    async def greet(node: RunningNode, caller: Caller, params: Greeting) -> dict[str, str]:
+        return {"text": f"Hello, {params.name}"}
+
+    with pytest.raises(TypeError, match=r"the type of params must be defined above.*'RunningNode' is not defined"):
+
+        @app.method("inspect", role="participant")
+        async def inspect(node: RunningNode, caller: Caller, params: dict[str, RunningNode]) -> None: ...
+
+    async with node_of(app) as node, joined(node) as ann:
+        assert await ann.call("app.greet", name="Ann") == {"text": "Hello, Ann"}

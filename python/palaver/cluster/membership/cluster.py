@@ -3,6 +3,8 @@
 The nodes run only in calls of `gossip_round`. Real nodes run in the background instead (palaver.cluster.membership.member).
 """
 
+from __future__ import annotations  # `inspect.signature` would evaluate the names that only mypy imports
+
 import time
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any, Final
