@@ -20,6 +20,7 @@ from urllib.parse import quote, urlencode
 
 import typer
 
+from palaver.base.net.outgoing import create_trust
 from palaver.base.storage.disk_access import DiskAccess, accesses_disk
 from palaver.cli.options import find_state_dir, strip_option
 from palaver.cli.output import print_error
@@ -322,7 +323,7 @@ class LocalNodeClient:
 
 def pinned_tls_context(certificate: str) -> ssl.SSLContext:
     """Return a TLS context that accepts only this PEM certificate."""
-    context = ssl.create_default_context(cadata=certificate)
+    context = create_trust(cadata=certificate)
     context.verify_flags = ssl.VERIFY_X509_PARTIAL_CHAIN | _NO_CHECK_TIME
     context.check_hostname = False
     return context

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from palaver.base.net.outgoing import create_trust
 from palaver.base.text.printable import printable
 from palaver.cli.local_node import pinned_tls_context
 from palaver.cli.mix import Layout, mix
@@ -142,8 +143,7 @@ def node_tls_contexts(file: Path, url: str) -> list[ssl.SSLContext]:
     """
     from palaver.settings.tls import read_certificate, read_pem
 
-    contexts = [by_authority := ssl.create_default_context()]
-    by_authority.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+    contexts = [by_authority := create_trust()]
     with contextlib.suppress(OSError, ValueError, SettingsError):  # a renewal may be writing the file right now
         by_authority.load_verify_locations(cadata=read_pem(str(file)).decode("ascii", "ignore"))
         contexts.append(pinned_tls_context(read_certificate(str(file))))

@@ -1,12 +1,11 @@
 """Transport of the OTLP exporter. Requires the extra `palaver-rtc[otel]`, which brings the library `requests`."""
 
-import ssl
 from typing import Any
 
 from requests import PreparedRequest, Response, Session
 from requests.adapters import HTTPAdapter
 
-from palaver.base.net.outgoing import explain_failure, proxy_for, split_credentials, through
+from palaver.base.net.outgoing import create_trust, explain_failure, proxy_for, split_credentials, through
 
 
 class OtlpAdapter(HTTPAdapter):
@@ -16,7 +15,7 @@ class OtlpAdapter(HTTPAdapter):
     """
 
     def __init__(self) -> None:
-        self._trust = ssl.create_default_context()
+        self._trust = create_trust()
         self.failure = ""
         """Reason why the last request failed, which the exporter does not report; empty after a success."""
         super().__init__()

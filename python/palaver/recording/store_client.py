@@ -1,6 +1,5 @@
 """Client of botocore that follows the rules of `palaver.base.net.outgoing`. Requires the extra `palaver-rtc[s3]`."""
 
-import ssl
 from typing import Any, Final
 from urllib.parse import urlsplit
 
@@ -10,7 +9,7 @@ from botocore.config import Config
 from botocore.exceptions import HTTPClientError
 from botocore.session import Session
 
-from palaver.base.net.outgoing import Proxy, explain_failure, proxy_for
+from palaver.base.net.outgoing import Proxy, create_trust, explain_failure, proxy_for
 from palaver.protocol.object_store import S3Store
 
 CONNECT_SECONDS: Final = 5.0
@@ -32,7 +31,7 @@ class _Transport:
     """
 
     def __init__(self, extra_authorities: str | None, seconds: float) -> None:
-        self._trust = ssl.create_default_context()
+        self._trust = create_trust()
         if extra_authorities:
             self._trust.load_verify_locations(extra_authorities)
         self._timeout = urllib3.Timeout(connect=min(CONNECT_SECONDS, seconds), read=seconds)

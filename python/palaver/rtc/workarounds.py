@@ -38,6 +38,7 @@ from av import AudioFrame
 from av.frame import Frame
 
 from palaver.base.forks import parent_only
+from palaver.base.net.outgoing import default_trust
 from palaver.errors import StartError
 from palaver.rtc.audio_reorder_buffer import AudioReorderBuffer
 from palaver.rtc.bandwidth import BandwidthEstimator
@@ -78,6 +79,8 @@ class _PromptIceConnection(Connection):
     """
 
     async def gather_candidates(self, on_candidate: Callable[[Candidate | None], None] | None = None) -> None:
+        if self.turn_ssl:
+            self.turn_ssl = default_trust()  # type: ignore[assignment]  # aioice passes the value on to asyncio
         await super().gather_candidates(on_candidate)
         for protocol in self._protocols:
             if protocol.transport is not None and (udp := protocol.transport.get_extra_info("socket")) is not None:

@@ -14,6 +14,7 @@ from typer.testing import CliRunner
 
 from harness.processes.command import clean_environ
 from harness.processes.settings import KEY_ID, SECRET
+from harness.services.tls import plain_authority
 from palaver.cli import app
 
 VALID_SETTINGS = {
@@ -80,7 +81,7 @@ class DoctorSetup:
 
     def trusted_authority(self) -> trustme.CA:
         """Return a certificate authority that this machine trusts."""
-        authority = trustme.CA()
+        authority = plain_authority()
         file = self.directory / "authorities.pem"
         authority.cert_pem.write_to_path(file)
         self._patch.setenv("SSL_CERT_FILE", str(file))

@@ -7,8 +7,26 @@ from pathlib import Path
 from typing import Any
 
 import trustme
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
 
 from harness.suite.waiting import TIMEOUT_SECONDS
+
+
+def plain_authority() -> trustme.CA:
+    """Return an authority without the extension for key usage, as `openssl req -x509` makes it."""
+    full = trustme.CA()
+    model, key_pem = x509.load_pem_x509_certificate(full.cert_pem.bytes()), full.private_key_pem.bytes()
+    builder = (
+        x509.CertificateBuilder(model.issuer, model.subject, model.public_key(), model.serial_number)
+        .not_valid_before(model.not_valid_before_utc)
+        .not_valid_after(model.not_valid_after_utc)
+    )
+    for extension in model.extensions:
+        if not isinstance(extension.value, x509.KeyUsage):
+            builder = builder.add_extension(extension.value, extension.critical)
+    plain = builder.sign(serialization.load_pem_private_key(key_pem, None), hashes.SHA256())
+    return trustme.CA.from_pem(plain.public_bytes(serialization.Encoding.PEM), key_pem)
 
 
 def certificate(directory: Path, authority: trustme.CA, name: str = "127.0.0.1", **times: datetime) -> dict[str, str]:
@@ -26,6 +44,7 @@ def trusting_anybody() -> ssl.SSLContext:
 
 def trusting(*authorities: trustme.CA) -> ssl.SSLContext:
     context = ssl.create_default_context()
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # for `plain_authority`
     for authority in authorities:
         authority.configure_trust(context)
     return context

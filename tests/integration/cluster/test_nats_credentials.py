@@ -15,7 +15,7 @@ import uvloop
 
 from harness.networks.links import RecordingListener
 from harness.services.nats import nats_server, needs_nats
-from harness.services.tls import certificate
+from harness.services.tls import certificate, plain_authority
 from harness.suite.waiting import wait_until
 from palaver.cluster.links.nats.member import NatsMembership
 from palaver.settings.groups import ClusterSettings
@@ -66,7 +66,7 @@ async def test_node_fails_over_to_the_next_nats_server(tmp_path: Path) -> None:
 
 
 async def test_nats_server_certificate_is_verified(tmp_path: Path) -> None:
-    authority, stranger = trustme.CA(), trustme.CA()
+    authority, stranger = plain_authority(), trustme.CA()
     for name, each in (("ca.pem", authority), ("stranger.pem", stranger)):
         each.cert_pem.write_to_path(tmp_path / name)
     pem = certificate(tmp_path, authority)["tls_key"]

@@ -102,13 +102,12 @@ class Site:
 
 @pytest.fixture
 def site(authority, tmp_path, monkeypatch):
-    trust = ssl.create_default_context(cafile=authority.api_authority_file)
-    monkeypatch.setattr(aiohttp.connector, "_SSL_CONTEXT_VERIFIED", trust)  # aiohttp reads SSL_CERT_FILE at its import
+    monkeypatch.setenv("SSL_CERT_FILE", str(authority.api_authority_file))
     monkeypatch.setattr(manager, "CHECK_SECONDS", 0.01)
     monkeypatch.setattr(manager, "RETRY_SECONDS", (0.01, 0.01))
     monkeypatch.setattr(manager, "RECORD_SECONDS", 0.01)
     authority.recover()
-    return Site(authority, tmp_path, trust)
+    return Site(authority, tmp_path, ssl.create_default_context(cafile=authority.api_authority_file))
 
 
 def read_serial(authority, port, name=DOMAIN):
@@ -337,7 +336,7 @@ async def test_response_that_is_not_acme_is_explained(site):
 
 
 async def test_untrusted_authority_is_explained(site, monkeypatch):
-    monkeypatch.setattr(aiohttp.connector, "_SSL_CONTEXT_VERIFIED", ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
+    monkeypatch.delenv("SSL_CERT_FILE")
     async with site.run() as node:
         await wait_for_issue(node, "SSL_CERT_FILE")
 

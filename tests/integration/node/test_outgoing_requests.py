@@ -18,7 +18,7 @@ from harness.processes.node import running_node
 from harness.processes.process import serving_process
 from harness.processes.settings import KEY_ID, SECRET
 from harness.services.tinyproxy import OUTSIDE_HOST, Tinyproxy, needs_tinyproxy, tinyproxy
-from harness.services.tls import certificate, trusting
+from harness.services.tls import certificate, plain_authority, trusting
 from harness.suite.waiting import wait_until
 from palaver.base.net.http_client import HttpClient
 from palaver.base.net.outgoing import RequestFailed
@@ -39,7 +39,7 @@ def proxy(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Tinyproxy]:
 
 @pytest.fixture(scope="module")
 def authority() -> trustme.CA:
-    return trustme.CA()
+    return plain_authority()
 
 
 @pytest.fixture(autouse=True)

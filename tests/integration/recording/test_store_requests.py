@@ -9,10 +9,10 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 import pytest
-import trustme
 from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 
+from harness.services.tls import plain_authority
 from palaver.protocol.object_store import S3Store
 from palaver.recording.upload import UploadJob, UploadResult, run_job
 
@@ -145,7 +145,7 @@ async def test_refused_tunnel_names_the_proxy_without_its_password(monkeypatch: 
 async def test_store_needs_a_certificate_that_the_system_trusts(
     variable: str, value: str, host: str, error: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    authority, tls = trustme.CA(), ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
+    authority, tls = plain_authority(), ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     authority.issue_cert(host).configure_cert(tls)
     authority.cert_pem.write_to_path(tmp_path / "authority.pem")
     await asyncio.to_thread(subprocess.run, ["openssl", "rehash", tmp_path], check=True)

@@ -9,7 +9,6 @@ from contextlib import AsyncExitStack, ExitStack, asynccontextmanager
 from pathlib import Path
 
 import pytest
-import trustme
 from livekit.protocol.rtc import SignalResponse
 from msgspec.structs import replace
 
@@ -23,7 +22,7 @@ from harness.processes.process import serving_process
 from harness.processes.settings import node_settings
 from harness.rtc.media import LOOPBACK, Sink
 from harness.rtc.turn_allocation import TLS, TURN, UDP, allocated, can_allocate, url_of
-from harness.services.tls import certificate, trusting
+from harness.services.tls import certificate, plain_authority, trusting
 from harness.suite.waiting import poll_until, wait_until
 from palaver.base.net.stun import parse_server, request_binding
 from palaver.client import connect
@@ -33,7 +32,7 @@ from palaver.errors import StartError
 from palaver.media.turn import server as turn_server
 from palaver.rtc.patterns import TestTone
 
-AUTHORITY = trustme.CA()
+AUTHORITY = plain_authority()
 ADMIN = {"admin_token": ADMIN_TOKEN}
 ALLOCATIONS = 'palaver_turn_allocations{protocol="%s"}'
 UNREACHABLE_ENGINE = {"engine": "native", "advertise": ("127.0.0.2",)}

@@ -15,7 +15,7 @@ import trustme
 
 from harness.clients.operator import ADMIN_TOKEN
 from harness.processes.node import running_node
-from harness.services.tls import certificate
+from harness.services.tls import certificate, plain_authority
 from palaver.client import ConnectionLost, connect
 from palaver.server import Admin, AdminUnreachable, AsyncAdmin
 
@@ -28,7 +28,7 @@ def trust(authority: trustme.CA, directory: Path, monkeypatch: pytest.MonkeyPatc
 async def test_clients_and_admins_load_the_authorities_once_and_again_when_the_file_changes(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    authority = trustme.CA()
+    authority = plain_authority()
     tls = certificate(tmp_path, authority)
     async with running_node(gateway=tls, http={"admin_token": ADMIN_TOKEN, **tls}) as node, AsyncExitStack() as stack:
         url = node.url.replace("ws:", "wss:")

@@ -2,11 +2,20 @@
 
 import asyncio
 import socket
+import ssl
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, NamedTuple
 
 from palaver.base.forks import parent_only
-from palaver.base.net.outgoing import Proxy, RequestFailed, explain_failure, proxy_for, split_credentials, through
+from palaver.base.net.outgoing import (
+    Proxy,
+    RequestFailed,
+    default_trust,
+    explain_failure,
+    proxy_for,
+    split_credentials,
+    through,
+)
 
 if TYPE_CHECKING:
     import aiohttp
@@ -33,6 +42,7 @@ class HttpClient:
     def __init__(self, max_connections: int = 1) -> None:
         self._max_connections = max_connections
         self._session: aiohttp.ClientSession | None = None
+        self._trust: ssl.SSLContext | None = None
 
     async def request(
         self, url: str, headers: Mapping[str, str], body: bytes | None = None, *, seconds: float, max_bytes: int = 0
@@ -58,7 +68,9 @@ class HttpClient:
             proxy = proxy_for(url)
             headers = {**headers, "Authorization": authorization} if authorization else headers
             # The proxy's credentials belong to the CONNECT request if there is one. Inside the tunnel, the server would get them.
-            is_tunnel, proxy_headers = url.startswith("https:"), proxy.headers if proxy else {}
+            is_tunnel, proxy_headers = url.lower().startswith("https:"), proxy.headers if proxy else {}
+            if is_tunnel and self._trust is None:
+                self._trust = default_trust()
             async with (
                 asyncio.timeout(seconds),
                 self._session.request(
@@ -69,6 +81,7 @@ class HttpClient:
                     proxy=proxy.url if proxy else None,
                     proxy_headers=proxy_headers if is_tunnel else None,
                     allow_redirects=False,
+                    ssl=self._trust or True,
                 ) as response,
             ):
                 content = bytearray()

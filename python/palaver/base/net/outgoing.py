@@ -159,6 +159,19 @@ def _is_this_machine(host: str) -> bool:
     return True
 
 
+def create_trust(*, cafile: str | None = None, cadata: str | bytes | None = None) -> ssl.SSLContext:
+    """Return a new TLS context for outgoing connections, with the given authorities or else the system's.
+
+    Like browsers and curl, and unlike Python's default, the context accepts an authority without the extension for key usage,
+    as `openssl req -x509` makes it.
+    """
+    import ssl
+
+    context = ssl.create_default_context(cafile=cafile, cadata=cadata)
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+    return context
+
+
 def default_trust() -> ssl.SSLContext:
     """Return the process's shared TLS context with the system's authorities, or those of SSL_CERT_FILE and SSL_CERT_DIR.
 
@@ -173,9 +186,7 @@ def default_trust() -> ssl.SSLContext:
 
 @lru_cache(maxsize=1)
 def _load_trust(cache_key: object) -> ssl.SSLContext:
-    import ssl
-
-    return ssl.create_default_context()
+    return create_trust()
 
 
 def _file_version(path: str | None) -> tuple[int, ...]:

@@ -7,7 +7,6 @@ measure the node's CPU time, latency and loss under a small load, and cannot fin
 
 import asyncio
 import contextlib
-import ssl
 import struct
 import threading
 import time
@@ -24,6 +23,7 @@ import msgspec
 from aiortc import MediaStreamTrack
 from aiortc.mediastreams import MediaStreamError
 
+from palaver.base.net.outgoing import create_trust
 from palaver.base.tasks import cancel_and_wait
 from palaver.cli.bench.load_test import (
     SPARE_FILES,
@@ -103,7 +103,7 @@ class MediaLoad:
         assert isinstance(stage, MediaStage)
         raise_file_limit(stage.rooms * stage.room_size * FILES_PER_CLIENT + SPARE_FILES)
         self._scenario, self._stage, self._url, self._token, self._prefix = scenario, stage, url, token, prefix
-        self._tls = None if target.tls is None else ssl.create_default_context(cadata=b"".join(target.tls.roots))
+        self._tls = None if target.tls is None else create_trust(cadata=b"".join(target.tls.roots))
         self._phase = "connecting"
         self._stop, self._abort = threading.Event(), threading.Event()
         self._clients: list[Client] = []

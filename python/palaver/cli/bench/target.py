@@ -13,6 +13,7 @@ from urllib.parse import urlsplit
 
 from msgspec.structs import replace
 
+from palaver.base.net.outgoing import create_trust
 from palaver.cli.bench.plan import Tls
 from palaver.cli.bench.plan_builder import NodeUnderTest
 from palaver.errors import PalaverError
@@ -145,7 +146,7 @@ def _handshake(connection: socket.socket, target: NodeUnderTest) -> tuple[int | 
     try:
         with ExitStack() as stack:
             if target.tls is not None:
-                context = ssl.create_default_context(cadata=b"".join(target.tls.roots))
+                context = create_trust(cadata=b"".join(target.tls.roots))
                 connection = stack.enter_context(context.wrap_socket(connection, server_hostname=target.tls.name))
                 certificate = connection.getpeercert(binary_form=True)
             connection.sendall(
@@ -165,7 +166,7 @@ def _handshake(connection: socket.socket, target: NodeUnderTest) -> tuple[int | 
 
 
 def _tls_settings(name: str, authorities: Path | None) -> Tls:
-    context = ssl.create_default_context()
+    context = create_trust()
     if authorities is not None:
         try:
             context.load_verify_locations(authorities)

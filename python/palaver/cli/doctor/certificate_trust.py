@@ -4,6 +4,7 @@ import ssl
 from contextlib import suppress
 from typing import Final
 
+from palaver.base.net.outgoing import create_trust
 from palaver.settings.tls import load_chain
 
 CERTIFICATE_EXPIRED: Final = 10
@@ -46,7 +47,7 @@ def verification_error(certificate: str, key: str, host: str) -> ssl.SSLCertVeri
     """
     server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     load_chain(server, certificate, key)
-    client = ssl.create_default_context()
+    client = create_trust()
     client.check_hostname = bool(host)
     up, down = ssl.MemoryBIO(), ssl.MemoryBIO()
     client_side = client.wrap_bio(down, up, server_hostname=host or None)

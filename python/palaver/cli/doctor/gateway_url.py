@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
 
-from palaver.base.net.outgoing import open_tunnel, port_of, proxy_for, through
+from palaver.base.net.outgoing import create_trust, open_tunnel, port_of, proxy_for, through
 from palaver.base.tasks import resolve_host, run_in_daemon_thread
 from palaver.cli.doctor.certificate_trust import explain_error
 from palaver.cli.doctor.check_target import CheckTarget
@@ -83,7 +83,7 @@ def request_url(url: str, headers: dict[str, str], seconds: float, *, verifies: 
     try:
         connection.sock = open_tunnel(proxy, *server, seconds) if proxy else socket.create_connection(server, seconds)
         if parts.scheme in ("https", "wss"):
-            context = ssl.create_default_context()
+            context = create_trust()
             if not verifies:
                 context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
             connection.sock = context.wrap_socket(connection.sock, server_hostname=server[0])

@@ -6,7 +6,7 @@ from typing import Final
 from urllib.error import HTTPError
 from urllib.request import Request
 
-from palaver.base.net.outgoing import split_credentials
+from palaver.base.net.outgoing import create_trust, split_credentials
 from palaver.base.tasks import run_in_daemon_thread
 from palaver.cli.doctor.check_target import CheckTarget
 from palaver.cli.doctor.finding import Finding, warning
@@ -47,7 +47,7 @@ def _rejection_reason(endpoint: str, timeout: float) -> str:
 
     Which certificates a node trusts depends on its environment, so certificates are not verified here.
     """
-    trust = ssl.create_default_context()
+    trust = create_trust()
     trust.check_hostname, trust.verify_mode = False, ssl.CERT_NONE
     try:
         url, authorization = split_credentials(endpoint)

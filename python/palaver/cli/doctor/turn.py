@@ -11,6 +11,7 @@ from contextlib import suppress
 from typing import Final
 
 from palaver.base.net.listening import explain_datagram_error, open_datagram_sockets
+from palaver.base.net.outgoing import create_trust
 from palaver.base.net.stun import StunServer, parse_server, request_binding
 from palaver.base.tasks import resolve_host, run_in_daemon_thread
 from palaver.cli.doctor.check_target import CheckTarget
@@ -152,7 +153,7 @@ async def _allocate(
     """Allocate and release a relayed address. Another check judges the gateway's certificate, and so `verifies` can be off."""
     from aioice.turn import create_turn_endpoint
 
-    tls = ssl.create_default_context() if server.is_tls else None
+    tls = create_trust() if server.is_tls else None
     if tls is not None and not verifies:
         tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
 

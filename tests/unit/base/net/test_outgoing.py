@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+import palaver
 from harness.processes.node import running_node
 from palaver.base.net.outgoing import RequestFailed, proxy_for, public_proxy_variables, split_credentials
 from palaver.cli.check_config import check_config
@@ -124,3 +125,11 @@ async def test_check_config_and_a_starting_node_warn_of_an_unusable_proxy_withou
     async with running_node(media={"embedded": False}):
         for output in (capsys.readouterr().err, caplog.text):
             assert "HTTPS_PROXY must be http://" in output and "sesame" not in output
+
+
+def test_only_one_function_creates_the_tls_contexts_of_outgoing_connections() -> None:
+    package = Path(palaver.__file__).parent
+    creating = {
+        str(file.relative_to(package)) for file in package.rglob("*.py") if "create_default_context" in file.read_text()
+    }
+    assert creating == {"base/net/outgoing.py", "settings/tls.py"}  # the second is for a server

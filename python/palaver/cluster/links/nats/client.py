@@ -14,7 +14,7 @@ from itertools import cycle
 from typing import TYPE_CHECKING, Final
 
 from palaver.base.forks import parent_only
-from palaver.base.net.outgoing import default_trust
+from palaver.base.net.outgoing import create_trust, default_trust
 from palaver.base.storage.disk_access import DiskAccess
 from palaver.base.storage.disk_threads import read_disk
 from palaver.errors import PalaverError, StartError
@@ -178,7 +178,7 @@ def _tls_context(authority: str) -> ssl.SSLContext:
     if not authority:
         return default_trust()
     with DiskAccess(authority):
-        return ssl.create_default_context(cafile=authority)
+        return create_trust(cafile=authority)
 
 
 def _read_credentials(file: str) -> str:
