@@ -14,6 +14,7 @@ from typing import Final
 from palaver.base.net.turn_share import TurnShare
 from palaver.base.storage.disk_access import DiskAccess
 from palaver.base.storage.disk_threads import on_disk
+from palaver.base.storage.private_file import is_stored
 from palaver.cluster.links.port import NO_OWNER, NodeIncarnation
 from palaver.cluster.links.tcp import ClusterLinks
 from palaver.cluster.rooms.media.hosted_media import EngineFactory, MediaRpcServer
@@ -184,7 +185,7 @@ class RoomRouterDriver:
             with DiskAccess(file):
                 if rule == "none":
                     file.unlink(missing_ok=True)
-                was_required = file.exists()
+                was_required = is_stored(file)
         roster.set_app(
             self._app, rule, was_required=was_required, on_required=lambda: file and on_disk(file, file.touch)
         )

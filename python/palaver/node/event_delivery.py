@@ -15,6 +15,7 @@ from palaver.admin.cluster_client import ClusterAdminClient
 from palaver.admin.operation import Operation
 from palaver.admin.requests import AdminRequest, decode_response
 from palaver.base.storage.disk_threads import on_disk
+from palaver.base.storage.presence import exists
 from palaver.base.tasks import TaskSet, cancel_and_wait
 from palaver.node.cluster_rooms import RoomRouterDriver
 from palaver.node.state_lock import StateLock, can_lock
@@ -164,7 +165,7 @@ def _stopped_workers(base: Path, checked: dict[Path, int]) -> list[Path]:
         journal = directory / JOURNAL_FILE
         with suppress(OSError):
             modified = journal.stat().st_mtime_ns
-            if checked.get(directory) != modified and not Path(f"{journal}-wal").exists():
+            if checked.get(directory) != modified and not exists(f"{journal}-wal"):
                 checked[directory] = modified
                 found += [directory] * has_pending(journal)
     return found

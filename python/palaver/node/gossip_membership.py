@@ -16,6 +16,7 @@ from typing import Final
 from palaver.base.net.host_and_port import split_address
 from palaver.base.net.outgoing import is_loopback
 from palaver.base.storage.disk_threads import on_disk
+from palaver.base.storage.presence import exists
 from palaver.base.storage.private_file import read_private, write_private
 from palaver.base.tasks import cancel_and_wait
 from palaver.cluster.links.identity_query import REPLACED, IdentityAnswer, IdentityQueries, TwinReplacement
@@ -398,7 +399,7 @@ class GossipMembership(ClusterMember):
             await asyncio.sleep(SEARCH_SECONDS)
 
     def _write_addresses(self) -> None:
-        if self._file is not None and self._file.parent.exists():  # a deleted state directory must not reappear
+        if self._file is not None and exists(self._file.parent):  # a deleted state directory must not reappear
             content = "".join(f"{address}\n" for address in self._stored).encode()
             write_private(self._file, content, decode=_check_addresses)
 

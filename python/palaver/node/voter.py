@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from palaver.base.net.outgoing import is_loopback
 from palaver.base.storage.file_owner import explain_file_error
+from palaver.base.storage.presence import exists
 from palaver.base.storage.unreadable import set_aside
 from palaver.cluster import ClusterMember
 from palaver.cluster.membership.identity import IdentityStore
@@ -99,7 +100,7 @@ def _load(path: Path, new: VoterRecord) -> tuple[VoterRecord, dict[int, bytes]]:
     A damaged file is set aside. A new record replaces a missing or damaged one, and that of another key.
     """
     # A view without the newer files is from a release before 0.7, whose nodes were members from their first start.
-    has_joined = path.with_name("view").exists() and not path.with_name(ADDRESSES_FILE).exists()
+    has_joined = exists(path.with_name("view")) and not exists(path.with_name(ADDRESSES_FILE))
     try:
         if rows := read_rows(path):
             check_wal(path)

@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import BinaryIO, Final
 
 from palaver.base.storage.database import LOCKED_SECONDS, replacing_database
+from palaver.base.storage.presence import exists
 from palaver.base.storage.unreadable import check_version
 from palaver.cluster.rooms.voters import LOG_VERSION
 from palaver.cluster.rooms.voting.voter_store import RowChanges
@@ -127,10 +128,10 @@ def create_file(path: Path, rows: RowChanges) -> None:
 
 def read_rows(path: Path) -> dict[int, bytes]:
     """Return all rows, also while another process writes. Raise sqlite3.Error, and StartError for the file of a newer release."""
-    if not path.exists():
+    if not exists(path):
         return {}
     # Only a writer can roll back a journal of release 0.7. But a writer would also apply a WAL that has not been checked.
-    with _connect(path, "ro" if _wal_of(path).exists() else "rw") as database:
+    with _connect(path, "ro" if exists(_wal_of(path)) else "rw") as database:
         (version,) = database.execute("PRAGMA user_version").fetchone()  # release 0.7 leaves 0 in files of version 1
         check_version(path, version, LOG_VERSION)
         tables = [name for (name,) in database.execute("SELECT name FROM sqlite_master")]
@@ -141,7 +142,7 @@ def read_rows(path: Path) -> dict[int, bytes]:
 
 def check_wal(path: Path) -> None:
     """Raise sqlite3.DatabaseError if a crash has left a WAL, and the database was replaced since. No writer may be open."""
-    if _wal_of(path).exists():
+    if exists(_wal_of(path)):
         with path.open("rb") as file, _connect(path, "ro") as database:
             if not _continues(database.execute("PRAGMA application_id").fetchone()[0], file):
                 raise sqlite3.DatabaseError("its write-ahead log belongs to another copy of the file")

@@ -17,6 +17,7 @@ from palaver.base.forks import parent_only
 from palaver.base.storage.documents import check_document, with_version
 from palaver.base.storage.files import write_atomically
 from palaver.base.storage.media_files import create_private_folder, open_private
+from palaver.base.storage.presence import exists
 from palaver.base.storage.unreadable import NewerFormatError, set_aside_if_damaged
 from palaver.protocol.mixes import LOCK_FILE, Mix, RecordingPart
 from palaver.protocol.object_store import S3Store
@@ -61,7 +62,7 @@ def part_id(folder: Path) -> str:
 def accept(folder: Path, mix: Mix) -> str:
     """Store the first status of a recording, unless a node on the same disk has done so. Return the part id. Raise OSError."""
     id = part_id(folder)
-    if not (folder / STATUS_FILE).exists():
+    if not exists(folder / STATUS_FILE):
         write_status(folder, mix)
     return id
 
@@ -141,7 +142,7 @@ def media_files(folder: Path) -> list[Path]:
 def absent_files(folder: Path) -> list[str]:
     """Return the names of the files that the index lists and the folder lacks, or the name of an absent index."""
     names = [INDEX_FILE, *(entry["file"] for entry in read_index(folder).get("files", ()))]
-    return [name for name in names if not (folder / name).exists()]
+    return [name for name in names if not exists(folder / name)]
 
 
 def stored_part(folder: Path, mix: Mix) -> RecordingPart:
@@ -166,7 +167,7 @@ def list_files(folder: Path, mix: Mix, part: RecordingPart) -> PartFiles:
             # Once the mix is deleted, a later recording can get its name.
             mixed, status = Path(part.path).stat(), (folder / STATUS_FILE).stat()
             has_mix = mixed.st_size == part.bytes and mixed.st_mtime <= status.st_mtime
-    return PartFiles(sources, has_mix, (folder / INDEX_FILE).exists(), not (folder / UNRELEASED_FILE).exists())
+    return PartFiles(sources, has_mix, exists(folder / INDEX_FILE), not exists(folder / UNRELEASED_FILE))
 
 
 def downloads(folder: Path, mix: Mix) -> tuple[dict[str, Path], list[str]]:

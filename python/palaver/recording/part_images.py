@@ -15,6 +15,7 @@ import msgspec
 
 from palaver.base.storage.files import write_atomically
 from palaver.base.storage.media_files import create_private_file, create_private_folder
+from palaver.base.storage.presence import is_file
 from palaver.protocol.mixes import IMAGE_SUFFIX, Mix, RecordingPart
 from palaver.recording.lifecycle import StepFailed
 
@@ -52,7 +53,7 @@ def find_copies(folder: Path, mix: Mix, part: RecordingPart) -> Iterator[Path]:
     digests = _read_digests(folder)
     for file, name in named_images(folder, mix, part):
         copy = Path(name)
-        if copy.is_relative_to(folder.parent) and copy.is_file():
+        if copy.is_relative_to(folder.parent) and is_file(copy):
             with suppress(FileNotFoundError):
                 if _digest(copy) == (digests.get(file.name) or _digest(file)):
                     yield copy

@@ -19,6 +19,7 @@ import msgspec
 from msgspec.structs import replace
 
 from palaver.base.storage.disk_threads import on_disk
+from palaver.base.storage.presence import exists
 from palaver.base.tasks import run_in_daemon_thread
 from palaver.observe.child_processes import CHILDREN
 from palaver.protocol.mixes import (
@@ -188,7 +189,7 @@ class PartProcessor:
         own_prefix = f"{prefix}{mix.id}{suffix}/"
         keys, fallback_keys = {}, {}
         if mix.layout != "none" and part.path:
-            if not Path(part.path).exists():
+            if not exists(part.path):
                 raise _MixGone
             stem, _, format = mix.object_key.rpartition(".")
             keys[part.path] = f"{prefix}{stem}{suffix}.{format}"
@@ -244,7 +245,7 @@ def _has_media(part: RecordingPart, folder: Path) -> bool:
 
 
 def _raise_if_gone(folder: Path) -> None:
-    if not folder.exists():
+    if not exists(folder):
         raise StepFailed(part_folder.FOLDER_GONE)
 
 
@@ -259,7 +260,7 @@ def _read_index(folder: Path) -> dict[str, Any]:
 
 
 def _free_bytes(file: Path) -> int:
-    return shutil.disk_usage(next(folder for folder in file.parents if folder.exists())).free
+    return shutil.disk_usage(next(filter(exists, file.parents))).free
 
 
 def _raise_if_killed(name: str, code: int) -> None:

@@ -339,8 +339,18 @@ class CredentialFile(NamedTuple):
 
 
 def credentials(directory: Path, groups: Container[str]) -> Iterator[CredentialFile]:
-    """Yield the credential files whose names begin with one of the settings `groups`. The directory need not exist."""
-    for path in sorted(directory.iterdir()) if directory.is_dir() else ():
+    """Yield the credential files whose names begin with one of the settings `groups`. The directory need not exist.
+
+    A directory that cannot be listed yields one entry with its error.
+    """
+    try:
+        paths = sorted(directory.iterdir())
+    except FileNotFoundError, NotADirectoryError:
+        return
+    except OSError as error:
+        yield CredentialFile(directory, "", "", f"cannot be read: {error.strerror or error}")
+        return
+    for path in paths:
         setting = path.name.removeprefix(CREDENTIALS_PREFIX)
         if setting.partition(".")[0] not in groups or path.is_dir():
             continue

@@ -18,6 +18,7 @@ import msgspec
 
 from palaver.base.storage.database import closing_on_error, open_database
 from palaver.base.storage.file_owner import explain_file_error
+from palaver.base.storage.presence import exists
 from palaver.errors import StartError
 from palaver.rooms.observer import RoomIncarnation
 from palaver.webhooks.event_encoder import NO_ROOM_PREFIX, JournalRecord, order_key_of
@@ -53,9 +54,9 @@ DeliveredEvent = tuple[str, int]
 
 def has_pending(path: Path) -> bool:
     """Return whether a journal that no process uses contains unsent events."""
-    if not path.exists():
-        return False
     try:
+        if not exists(path):
+            return False
         with closing(open_database(path, version=VERSION)) as database:
             return database.execute("SELECT 1 FROM pending LIMIT 1").fetchone() is not None
     except (OSError, sqlite3.Error, StartError) as error:

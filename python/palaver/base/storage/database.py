@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from palaver.base.storage.files import sync_directory
+from palaver.base.storage.presence import exists
 from palaver.base.storage.private_file import lock_directory
 from palaver.base.storage.unreadable import SQLITE_SUFFIXES, NewerFormatError, check_version
 from palaver.errors import StartError
@@ -28,7 +29,7 @@ def open_database(path: Path | None, *, one_thread: bool = True, version: int | 
     """
     if path is not None:
         path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
-        if not path.exists():
+        if not exists(path):
             _create_if_missing(path.resolve())
         os.close(os.open(path, os.O_RDWR))  # unlike SQLite's error, an OSError names the cause
         check_header(path)
@@ -61,7 +62,7 @@ def open_database(path: Path | None, *, one_thread: bool = True, version: int | 
 
 def _create_if_missing(path: Path) -> None:
     with lock_directory(path.parent):  # the workers of a web server start together
-        if not path.exists():
+        if not exists(path):
             with replacing_database(path) as temporary, closing(sqlite3.connect(temporary)) as database:
                 database.execute("PRAGMA journal_mode=WAL")  # writes and syncs the header
 
@@ -89,7 +90,7 @@ def check_header(path: Path) -> None:
 
     Releases up to 0.7 created the file in place. A rollback journal proves that such a creation was interrupted.
     """
-    if path.stat().st_size < HEADER_BYTES and not os.path.exists(f"{path}-journal"):
+    if path.stat().st_size < HEADER_BYTES and not exists(f"{path}-journal"):
         raise sqlite3.DatabaseError("the file is empty or truncated")
 
 

@@ -12,6 +12,7 @@ from palaver.base.forks import parent_only
 from palaver.base.storage.disk_access import DiskAccess, accesses_disk
 from palaver.base.storage.file_owner import explain_file_error
 from palaver.base.storage.files import write_atomically
+from palaver.base.storage.presence import exists
 from palaver.base.storage.unreadable import set_aside_if_damaged
 from palaver.errors import SettingsError
 
@@ -60,6 +61,15 @@ def read_private(path: Path, bound: int = MAX_BYTES) -> bytes | None:
         raise SettingsError(f"{path}: cannot be read: {explain_file_error(path, error)}") from error
     _check_size(path, data, bound)
     return data
+
+
+@accesses_disk
+def is_stored(path: Path) -> bool:
+    """Return whether a file exists. Raise SettingsError if its directory cannot be read."""
+    try:
+        return exists(path)
+    except OSError as error:
+        raise SettingsError(f"{path}: cannot be read: {explain_file_error(path, error)}") from error
 
 
 @contextmanager

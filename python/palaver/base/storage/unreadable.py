@@ -8,6 +8,7 @@ from itertools import count
 from pathlib import Path
 from typing import Final
 
+from palaver.base.storage.presence import is_file
 from palaver.errors import StartError
 
 log = logging.getLogger(__name__)
@@ -45,7 +46,7 @@ def set_aside(path: Path, reason: object) -> None:
 def set_aside_if_damaged(path: Path, decode: Callable[[bytes], object]) -> None:
     """Set a file aside if it may not be read, or if `decode` raises ValueError for its content. Raise OSError."""
     try:
-        if path.is_file():
+        if is_file(path):
             decode(path.read_bytes())
     except (PermissionError, ValueError) as error:
         set_aside(path, error)

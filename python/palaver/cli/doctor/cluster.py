@@ -7,6 +7,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from palaver.base.net.outgoing import is_loopback
+from palaver.base.storage.presence import exists
 from palaver.base.tasks import run_in_daemon_thread
 from palaver.cli.doctor.check_target import CheckTarget
 from palaver.cli.doctor.finding import Finding, warning
@@ -63,7 +64,7 @@ def _check_credentials(target: CheckTarget) -> Iterator[Finding]:
     if cluster.invitation:
         yield from _check_invitation(cluster.invitation, directory)
         return
-    if not (directory / IDENTITY_FILE).exists():
+    if not exists(directory / IDENTITY_FILE):
         if cluster.admission == "authorities" and not cluster.secret:
             yield Finding(
                 "cluster.admission is by authorities, but this node has no ticket; get its public key with "
@@ -87,7 +88,7 @@ def _check_invitation(text: str, directory: Path) -> Iterator[Finding]:
     store = IdentityStore(directory)
     try:
         invitation = store.invitation(text)
-        own = store.keys().public_key if (directory / IDENTITY_FILE).exists() else None
+        own = store.keys().public_key if exists(directory / IDENTITY_FILE) else None
     except SettingsError as error:
         yield Finding(f"cluster.invitation: {error}")
         return

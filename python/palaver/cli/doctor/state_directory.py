@@ -13,6 +13,7 @@ from typing import Final
 from palaver.base.storage.database import check_header, open_read_only
 from palaver.base.storage.disk_threads import read_disk
 from palaver.base.storage.file_owner import explain_file_error
+from palaver.base.storage.presence import exists
 from palaver.base.storage.private_file import why_exposed
 from palaver.base.storage.unreadable import NewerFormatError
 from palaver.cli.doctor.check_target import CheckTarget
@@ -44,8 +45,8 @@ def _findings(target: CheckTarget) -> Iterator[Finding]:
     directory = target.state_dir
     if target.running is None:
         yield from _check_other_node(target)
-    nearest = next(path for path in (directory, *directory.absolute().parents) if path.exists())
     try:
+        nearest = next(filter(exists, (directory, *directory.absolute().parents)))
         with tempfile.TemporaryFile(dir=nearest) as file:
             file.write(bytes(4096))
             file.flush()

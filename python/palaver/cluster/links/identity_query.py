@@ -25,6 +25,7 @@ from typing import Final
 from msgspec import DecodeError, Struct
 from msgspec.msgpack import decode, encode
 
+from palaver.base.storage.private_file import is_stored
 from palaver.cluster.links.admission import EXPIRED, Greeting, MemberAdmission
 from palaver.cluster.links.handshake import QUERY_PREFIX, configure_socket, exchange_query
 from palaver.cluster.links.port import NodeIncarnation
@@ -77,7 +78,7 @@ class TwinReplacement:
     """
 
     def __init__(self, settings: ClusterSettings, directory: Path | None) -> None:
-        self.has_empty_state = directory is None or not (directory / "view").exists()
+        self.has_empty_state = directory is None or not is_stored(directory / "view")
         """Whether no process had been a member with this state directory when this process started."""
         self.replaces_twin = settings.start_before_stop and self.has_empty_state
         self.has_asked_twin = False

@@ -16,7 +16,7 @@ from msgspec.structs import replace
 
 from palaver.base.storage.disk_access import DiskAccess
 from palaver.base.storage.documents import check_document, with_version
-from palaver.base.storage.private_file import lock_directory, read_private, write_private
+from palaver.base.storage.private_file import is_stored, lock_directory, read_private, write_private
 from palaver.cluster.membership.bootstrap import BootstrapConfig
 from palaver.cluster.membership.invitation import MAX_TOKEN_CHARACTERS, Invitation, derive_worker_keys
 from palaver.cluster.membership.notice import MAX_AUTHORITIES, AuthorityKeysUpdate, TicketRenewal, sign_notice
@@ -105,9 +105,7 @@ class Authority:
         """
         if not is_cluster_name(cluster):
             raise SettingsError(f"a cluster's name must be {NAME_RULE}, not {cluster!r}")
-        with DiskAccess(directory):
-            exists = (directory / LEDGER_FILE).exists()
-        if exists:
+        if is_stored(directory / LEDGER_FILE):
             raise SettingsError(
                 f"{directory}: there is an authority already; `palaver cluster keys rotate` renews its key"
             )

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from palaver.base.net.outgoing import is_loopback
 from palaver.base.storage.disk_access import DiskAccess, DiskTimeoutError
 from palaver.base.storage.disk_threads import DiskThreads
-from palaver.base.storage.private_file import write_private
+from palaver.base.storage.private_file import is_stored, write_private
 from palaver.cluster.membership.identity import Credentials, IdentityStore
 from palaver.cluster.membership.invitation import Invitation, MissingInvitation, invite_by_secret, read_invitation
 from palaver.cluster.membership.notice import AuthorityKeysUpdate, NoticeError, read_notice
@@ -80,7 +80,7 @@ class NodeCredentialManager:
 
     def _may_have_ticketless_members(self) -> bool:
         directory = self.directory
-        return directory is not None and (directory / "view").exists() and not (directory / USER_ONLY_FILE).exists()
+        return directory is not None and is_stored(directory / "view") and not is_stored(directory / USER_ONLY_FILE)
 
     def require_tickets(self) -> None:
         """End `admits_ticketless`, also for later processes. Blocks, and raises SettingsError if that cannot be stored."""

@@ -12,7 +12,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from palaver.base.storage.documents import check_document, with_version
-from palaver.base.storage.private_file import read_private, write_private
+from palaver.base.storage.private_file import is_stored, read_private, write_private
 from palaver.cluster.membership.invitation import Invitation, MissingInvitation, derive_worker_keys, read_invitation
 from palaver.core import KeyManager
 from palaver.core.credentials import IDENTITY_FILE as IDENTITY_FILE
@@ -134,7 +134,7 @@ class IdentityStore:
 
         Raises SettingsError if the invitation has expired or is for a node with another key.
         """
-        has_key = (self.directory / IDENTITY_FILE).exists()
+        has_key = is_stored(self.directory / IDENTITY_FILE)
         stored = None
         if has_key:
             self._check_key(invitation)
