@@ -40,10 +40,10 @@ from palaver.cluster.links.nats.member import AuthorityNoticeReceiver
 from palaver.cluster.membership.authority import Authority
 from palaver.cluster.membership.credential_keeper import NodeCredentialManager
 from palaver.errors import PalaverError, StartError
+from palaver.gateway import ClientGateway
 from palaver.gateway.certificates.manager import CertificateManager
 from palaver.gateway.certificates.schedule import OrderHistory
 from palaver.gateway.certificates.store import CertificateStore, PendingOrder, create_key, encode_key
-from palaver.node import SignalingNode
 from palaver.recording import part_folder
 from palaver.recording.recording_folder import RecordingFolder, read_index, read_scenes
 from palaver.recording.retention import sweep
@@ -431,7 +431,7 @@ async def test_newer_file_is_refused_before_a_port_is_bound(
     row: StoredFile, state: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     row.make_newer(file_of(row, state))
-    monkeypatch.setattr(SignalingNode, "_open_ports", Mock(side_effect=AssertionError("a port was bound")))
+    monkeypatch.setattr(ClientGateway, "start", Mock(side_effect=AssertionError("a port was bound")))
     with pytest.raises(StartError, match="newer release"):
         await run_node(state)
 
