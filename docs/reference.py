@@ -86,9 +86,6 @@ def render_page(package: str, names: list[str]) -> str:
             options[name] = {"members": members.get(name, False), "merge_init_into_class": name == "ClientGateway"}
     elif package == "palaver.settings":
         parts.append("[Settings](../settings.md#all-settings) has the fields of each group, such as `GatewaySettings`.")
-    elif package == "palaver.core":
-        internals = ", ".join(f"`{name}`" for name in sorted(set(core.__all__) - set(names), key=str.lower))
-        parts.append(f"The package also has [names to avoid](../building-on.md#names-to-avoid): {internals}.")
     elif package == "palaver.cluster":
         shared = [name for name in names if getattr(cluster, name) is getattr(core, name, None)]
         links = ", ".join(f"[`{name}`][palaver.core.{name}]" for name in shared)
