@@ -1,6 +1,5 @@
 """Assembly of a node's signaling layer: creates sessions, request handlers and router, and wires them together."""
 
-import os
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from typing import Any, Final
 
@@ -48,24 +47,6 @@ from palaver.signaling.stream_router import StreamRouter
 
 RESUME_DELAY_SECONDS: Final = 1.0
 """Time for which a node must be behind without a break before grace periods are prolonged, in seconds."""
-RANDOM_BLOCK_BYTES: Final = 4096
-
-
-class RandomBytePool:
-    """Buffered `entropy` for a SignalingPlane, which saves a system call per id. Must not be shared by processes after a fork."""
-
-    def __init__(self, source: Callable[[int], bytes] = os.urandom) -> None:
-        self._source = source
-        self._block = b""
-        self._used = 0
-
-    def __call__(self, count: int) -> bytes:
-        start, end = self._used, self._used + count
-        if end > len(self._block):
-            self._block = self._source(max(count, RANDOM_BLOCK_BYTES))
-            start, end = 0, count
-        self._used = end
-        return self._block[start:end]
 
 
 class NodePressure(Struct, frozen=True, kw_only=True):

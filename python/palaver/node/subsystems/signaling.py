@@ -2,8 +2,9 @@
 
 import asyncio
 import logging
+import os
 import time
-from collections.abc import Awaitable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import AsyncExitStack
 from functools import partial
 from typing import Final
@@ -30,7 +31,7 @@ from palaver.node.worker_handoff import WorkerHandoff
 from palaver.observe import BackgroundSpanExporter
 from palaver.records.ledger import SqliteBanStorage
 from palaver.rooms.turns import TurnScheduler
-from palaver.signaling.plane import RandomBytePool, SignalingPlane
+from palaver.signaling.plane import SignalingPlane
 from palaver.signaling.ports import MediaNode
 from palaver.webhooks.join_authorizer import JoinAuthorizer
 
@@ -38,6 +39,24 @@ log = logging.getLogger(__name__)
 
 CATCH_UP_SECONDS: Final = 0.25
 """Longest interval at which a node with clients looks for other workers' stored changes and a corrected clock, in seconds."""
+RANDOM_BLOCK_BYTES: Final = 4096
+
+
+class RandomBytePool:
+    """Buffered `entropy` for a SignalingPlane, which saves a system call per id. Must not be shared by processes after a fork."""
+
+    def __init__(self, source: Callable[[int], bytes] = os.urandom) -> None:
+        self._source = source
+        self._block = b""
+        self._used = 0
+
+    def __call__(self, count: int) -> bytes:
+        start, end = self._used, self._used + count
+        if end > len(self._block):
+            self._block = self._source(max(count, RANDOM_BLOCK_BYTES))
+            start, end = 0, count
+        self._used = end
+        return self._block[start:end]
 
 
 class Signaling:
