@@ -6,6 +6,7 @@ import json
 import re
 import subprocess
 import sys
+from annotationlib import Format, get_annotations
 from pathlib import Path
 
 import pytest
@@ -41,7 +42,7 @@ def public_members(value: object) -> set[str]:
     names: set[str] = set()
     for base in value.__mro__ if inspect.isclass(value) else ():
         if base.__module__.startswith("palaver."):
-            names |= {*vars(base), *inspect.get_annotations(base)}
+            names |= {*vars(base), *get_annotations(base, format=Format.STRING)}
             if inspect.isfunction(init := vars(base).get("__init__")):
                 names |= {op.argval for op in dis.get_instructions(init) if op.opname == "STORE_ATTR"}
     return {name for name in names if not name.startswith("_")}
