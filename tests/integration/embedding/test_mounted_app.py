@@ -44,6 +44,7 @@ async def refusal_of(url, **how):
 @pytest.mark.parametrize(
     "library", ["websockets-sansio", *(pytest.param(name, marks=pytest.mark.soak) for name in ["wsproto"])]
 )
+@pytest.mark.filterwarnings("ignore:The `wsproto` implementation is deprecated")
 async def test_clients_of_both_encodings_exchange_messages_of_all_sizes(library):
     async with (
         mounted(ws=library) as (node, url),
