@@ -2,7 +2,7 @@
 
     python tools/dist.py dist x86_64 aarch64
 
-Wheels are built with zig for an old C library, as manylinux requires, and support every Python from 3.11 on. The wheels for
+Wheels are built with zig for an old C library, as manylinux requires, and support every Python from 3.14 on. The wheels for
 this machine are tested before the bills of materials are written: each has to work in an otherwise empty environment.
 """
 
