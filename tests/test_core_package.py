@@ -24,7 +24,7 @@ from harness.networks.namespaces import machine_network
 from harness.processes.clock_ahead import DAY, MovableClock
 from harness.processes.command import clean_environ
 from harness.programs.manual import code_blocks
-from harness.releases.earlier_release import RELEASE_0_7, earlier_python, missing_history
+from harness.releases.earlier_release import LAST_RELEASE, RELEASE_0_6, RELEASE_0_7, earlier_python, missing_history
 from harness.releases.wheels import CORE_PROJECT, ROOT, core_wheel, node_wheel
 from harness.suite.waiting import TIMEOUT_SECONDS, poll_until
 from palaver import core, native
@@ -151,17 +151,12 @@ class MemberProcess:
 
 @pytest.mark.soak  # clock_jumps.rs simulates the same, and test_records_with_wrong_clocks.py has real nodes
 @pytest.mark.timeout(BUILD_SECONDS)
-@pytest.mark.parametrize("release", [None, RELEASE_0_7])
-def test_a_wrong_clock_is_logged_and_its_member_returns_after_the_correction(
-    python: Path, release: str | None, tmp_path: Path
-) -> None:
-    if release and (reason := missing_history()):
-        pytest.skip(reason)
-    clock, other_python = MovableClock(tmp_path), earlier_python(release) if release else python
+def test_a_wrong_clock_is_logged_and_its_member_returns_after_the_correction(python: Path, tmp_path: Path) -> None:
+    clock = MovableClock(tmp_path)
     with ExitStack() as stack:
-        ada = MemberProcess(stack, other_python, tmp_path / "ada")
+        ada = MemberProcess(stack, python, tmp_path / "ada")
         seed = ada.evaluate("cluster.address")
-        ben = MemberProcess(stack, other_python, tmp_path / "ben", seed)
+        ben = MemberProcess(stack, python, tmp_path / "ben", seed)
         cleo = MemberProcess(stack, python, tmp_path / "cleo", seed, **clock.environment)
         poll_until(lambda: ada.count_alive() == ben.count_alive() == cleo.count_alive() == 3)
         clock.shift(365 * DAY)
@@ -169,8 +164,7 @@ def test_a_wrong_clock_is_logged_and_its_member_returns_after_the_correction(
         poll_until(lambda: ada.count_alive() == ben.count_alive() == 2)
         cleo.process.send_signal(signal.SIGCONT)
         poll_until(lambda: all("differ by hours" in member.log.read_text() for member in (ada, ben)))
-        if not release:
-            poll_until(lambda: all("synchronize the clocks" in member.log.read_text() for member in (ada, ben, cleo)))
+        poll_until(lambda: all("synchronize the clocks" in member.log.read_text() for member in (ada, ben, cleo)))
         clock.shift(0)
         poll_until(lambda: ada.count_alive() == ben.count_alive() == cleo.count_alive() == 3)
 
@@ -219,16 +213,16 @@ def test_a_write_after_a_lone_restart_replaces_one_from_a_year_ahead(python: Pat
 
 @pytest.mark.soak  # builds an older release
 @pytest.mark.timeout(BUILD_SECONDS)
-def test_a_holder_of_release_0_7_converges_despite_wrong_clocks_and_inherits_the_map(
+def test_a_holder_of_the_last_release_converges_despite_wrong_clocks_and_inherits_the_map(
     python: Path, tmp_path: Path
 ) -> None:
     if reason := missing_history():
         pytest.skip(reason)
     clock = MovableClock(tmp_path)
     with ExitStack() as stack:
-        earlier = MemberProcess(stack, earlier_python(RELEASE_0_7), tmp_path / "earlier")
+        earlier = MemberProcess(stack, earlier_python(LAST_RELEASE), tmp_path / "earlier")
         current = MemberProcess(stack, python, tmp_path / "current", **clock.environment)
-        start_holder(current, seed := start_holder(earlier))
+        start_holder(current, start_holder(earlier))
         for shift in (3_600, -3_600, 0):
             clock.shift(shift)
             for writer, reader, value in ((current, earlier, b"current"), (earlier, current, b"earlier")):
@@ -236,11 +230,31 @@ def test_a_holder_of_release_0_7_converges_despite_wrong_clocks_and_inherits_the
                 assert reader.evaluate("shared['key']") == value
         assert current.evaluate("holder.leave(None)")
         assert earlier.evaluate("holder.driver.counters()['refused']") == 0
-        start_holder(current, seed)
-        clock.shift(365 * DAY)
-        with pytest.raises(AssertionError, match="ArgumentError: this member's clock is hours ahead"):
-            write_and_flush(current, b"refused")
         assert earlier.evaluate("shared['key']") == b"earlier"
+
+
+@pytest.mark.soak  # builds older releases
+@pytest.mark.timeout(2 * BUILD_SECONDS)
+def test_a_member_of_release_0_6_and_the_map_of_release_0_7_are_refused_with_the_cause(
+    python: Path, tmp_path: Path
+) -> None:
+    if reason := missing_history():
+        pytest.skip(reason)
+    with ExitStack() as stack:
+        seed = MemberProcess(stack, python, tmp_path / "seed")
+        member = MemberProcess(
+            stack, earlier_python(RELEASE_0_6), tmp_path / "member", seed.evaluate("cluster.address")
+        )
+        poll_until(lambda: all("it runs Palaver 0.6 or earlier" in each.log.read_text() for each in (seed, member)))
+        assert seed.count_alive() == 1
+        holder = MemberProcess(stack, earlier_python(RELEASE_0_7), tmp_path / "holder")
+        current = MemberProcess(stack, python, tmp_path / "current")
+        address = start_holder(holder)
+        write_and_flush(holder, b"earlier")
+        start_holder(current, address)
+        poll_until(lambda: "the shared map of Palaver 0.7" in current.log.read_text())
+        assert current.evaluate("len(shared)") == 0
+        assert all("upgrade the older members" in each.log.read_text() for each in (seed, current))
 
 
 @pytest.mark.quick

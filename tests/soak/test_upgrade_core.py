@@ -1,8 +1,5 @@
 """A `ClusterDriver` of an earlier release, in its own process, in one cluster with drivers of this release.
 
-    pytest tests/soak/test_upgrade_core.py                 # the last release
-    FROM=f638f1e6 pytest tests/soak/test_upgrade_core.py   # release 0.2, which the gossip core still accepts
-
 `make upgrade-test` runs these tests. `EARLIER_CORE=…/bin/python` names an existing build of the earlier release.
 """
 
@@ -18,15 +15,12 @@ import pytest
 
 from harness.networks.host_network import HostNetwork, needs_hosts
 from harness.releases import core_member
-from harness.releases.earlier_release import RELEASE_0_2, RELEASE_0_3, chosen_release, earlier_python, is_older
+from harness.releases.earlier_release import chosen_release, earlier_python
 from harness.suite.waiting import TIMEOUT_SECONDS
-from palaver.core import ArgumentError, BroadcastReceived, KeyManager, MessageReceived
+from palaver.core import BroadcastReceived, KeyManager, MessageReceived
 from unit.core.conftest import CLUSTER, Make, Node, cluster_of
 from unit.core.conftest import node as node
 
-RELEASE = RELEASE_0_2 if is_older(chosen_release(), RELEASE_0_3) else chosen_release()
-IS_0_2 = RELEASE == RELEASE_0_2
-"""Whether the earlier member lacks ordered broadcasts, large broadcasts and direct messages."""
 TAGS = [{"role": "cache"}, {"large": "x" * 16_000}]
 
 pytestmark = [pytest.mark.release, pytest.mark.timeout(1_800)]
@@ -38,7 +32,6 @@ class EarlierMember:
     def __init__(self, process: subprocess.Popen[str]) -> None:
         self.process = process
         self.node_id: str = self.evaluate("driver.node_id")
-        assert self.evaluate("hasattr(driver, 'flush')") != IS_0_2, "this is another release"
 
     def evaluate(self, expression: str) -> Any:
         assert self.process.stdin is not None and self.process.stdout is not None
@@ -61,7 +54,7 @@ StartEarlier = Callable[..., EarlierMember]
 @pytest.fixture
 def earlier(tmp_path: Path) -> Iterator[StartEarlier]:
     """Yield a function that starts a member of the earlier release, whose state directory is `tmp_path`."""
-    python = os.environ.get("EARLIER_CORE") or earlier_python(RELEASE)
+    python = os.environ.get("EARLIER_CORE") or earlier_python(chosen_release())
     with ExitStack() as stack:
 
         def start(*seeds: Node, keys: KeyManager | None = None) -> EarlierMember:
@@ -89,18 +82,16 @@ def test_gossip_broadcasts_arrive_once_in_both_directions_between_old_and_new_re
     for new_payload, old_payload in zip(ours, theirs, strict=True):
         origin.driver.broadcast(new_payload)
         old.evaluate(f"driver.broadcast({old_payload!r})")
-    assert origin.driver.flush(TIMEOUT_SECONDS) == ([old.node_id] if IS_0_2 else [])
+    assert origin.driver.flush(TIMEOUT_SECONDS) == []
     origin.await_(lambda: len(origin.events(BroadcastReceived)) >= 10 and old.evaluate("len(received)") >= 10)
     reader.await_(lambda: len(reader.events(BroadcastReceived)) >= 20)
     assert origin.driver.leave(TIMEOUT_SECONDS)
     old.await_agreement(reader)
-    assert sorted(old.evaluate("received")) == ours
-    assert sorted(origin.payloads(BroadcastReceived)) == theirs
+    assert old.evaluate("received") == ours
+    assert origin.payloads(BroadcastReceived) == theirs
     received = reader.events(BroadcastReceived)
-    numbered = [event for event in received if event.number is not None]
-    assert [event.payload for event in numbered if event.origin != old.node_id] == ours
-    assert [event.payload for event in numbered if event.origin == old.node_id] == ([] if IS_0_2 else theirs)
-    assert sorted(event.payload for event in received if event.number is None) == (theirs if IS_0_2 else [])
+    assert [event.payload for event in received if event.origin != old.node_id] == ours
+    assert [event.payload for event in received if event.origin == old.node_id] == theirs
 
 
 def test_gossip_broadcast_sent_before_joining_reaches_a_seed_of_an_earlier_release(
@@ -113,7 +104,6 @@ def test_gossip_broadcast_sent_before_joining_reaches_a_seed_of_an_earlier_relea
     origin.await_(lambda: old.evaluate("received") == [b"early"])
 
 
-@pytest.mark.skipif(IS_0_2, reason="release 0.2 has no direct messages or large broadcasts")
 def test_direct_messages_and_large_broadcasts_pass_between_releases(node: Make, earlier: StartEarlier) -> None:
     new = node().start()
     old = earlier(new)
@@ -128,7 +118,6 @@ def test_direct_messages_and_large_broadcasts_pass_between_releases(node: Make, 
     assert new.await_event(MessageReceived).payload == b"to this release"
 
 
-@pytest.mark.skipif(IS_0_2, reason="release 0.2 has no large broadcasts")
 def test_bulk_broadcasts_reach_each_release_with_a_cipher_that_it_has(node: Make, earlier: StartEarlier) -> None:
     origin, reader = cluster_of(node(), node())
     old = earlier(origin)
@@ -145,7 +134,6 @@ def test_bulk_broadcasts_reach_each_release_with_a_cipher_that_it_has(node: Make
 
 
 @needs_hosts()
-@pytest.mark.skipif(IS_0_2, reason="release 0.2 acknowledges nothing")
 def test_member_of_an_earlier_release_gets_the_broadcasts_from_the_time_when_it_was_dead(
     node: Make, earlier: StartEarlier
 ) -> None:
@@ -165,24 +153,6 @@ def test_member_of_an_earlier_release_gets_the_broadcasts_from_the_time_when_it_
         origin.driver.flush(TIMEOUT_SECONDS)
         network.run(1, "nft -f -", "delete table ip outage")
         origin.await_(lambda: old.evaluate("received") == payloads)
-
-
-@pytest.mark.skipif(not IS_0_2, reason="later releases have direct messages and large broadcasts")
-def test_direct_messages_and_large_broadcasts_are_refused_while_a_member_runs_an_earlier_release(
-    node: Make, earlier: StartEarlier
-) -> None:
-    origin, reader = cluster_of(node(), node())
-    old = earlier(origin)
-    old.await_agreement(origin, reader)
-    for send in (origin.driver.send, origin.driver.request):
-        with pytest.raises(ArgumentError, match="release"):
-            send(old.node_id, b"")
-    with pytest.raises(ArgumentError, match="at most 850 bytes, not 851"):
-        origin.driver.broadcast(bytes(851))
-    assert old.evaluate(f"driver.leave({TIMEOUT_SECONDS})")
-    origin.await_(lambda: origin.driver.status(old.node_id) == "left")
-    origin.driver.broadcast(bytes(851))
-    assert reader.await_event(BroadcastReceived).payload == bytes(851)
 
 
 @pytest.mark.parametrize("tags", TAGS, ids=["small", "large"])

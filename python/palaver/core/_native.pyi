@@ -921,14 +921,14 @@ class ClusterDriver:
         have their own order and room, so that ordinary ones do not delay them.
 
         Raise CapacityError while 4 MiB wait for their receivers; ``Writable`` follows. Raise ArgumentError for a longer
-        payload, and for more than 850 bytes while a member of release 0.2 is in the view.
+        payload.
         """
     def send(self, node_id: str | bytes, payload: bytes) -> None:
         """Send at most 64 KiB to one member, which gets ``MessageReceived`` once and in order.
 
         ``MessagesUnconfirmed`` follows if the member dies, leaves or restarts first. Raise CapacityError while 1 MiB waits for
         the member, or 4 MiB for all; ``Writable`` follows. Raise ArgumentError for this node itself, and for a member that is
-        unknown, dead, has left or runs release 0.2.
+        unknown, is dead or has left.
         """
     def request(self, node_id: str | bytes, payload: bytes, *, timeout: float = 5.0) -> int:
         """Send a request of at most 64 KiB to one member, and return its id. Raise what ``send`` raises.
@@ -944,7 +944,7 @@ class ClusterDriver:
         """Wait at most ``timeout`` seconds until all broadcasts and messages so far are in the queues of their receivers.
 
         Return the ids of the members that have not acknowledged one, sorted. These include members that were lost or skipped
-        since the last flush, members of release 0.2, and unreachable members, for which no flush waits. Raise TimeoutError if
+        since the last flush, and unreachable members, for which no flush waits. Raise TimeoutError if
         broadcasts still wait for ``Joined``, or if the node has founded a cluster because of a ``JoinProblem``.
         """
     def begin_flush(self, timeout: float = 5.0) -> int:
@@ -1447,8 +1447,6 @@ class EncryptedLinkPipe:
     """Number of messages that have been queued for sending."""
     client_link: ClientTrafficLink | None
     """Native handler that sees each received message first. ``read`` returns only the messages that are left for Python."""
-    ferry: ClientTrafficLink | None
-    """Alias of ``client_link`` (the native handler of received messages) for programs of earlier releases."""
     @property
     def waiting(self) -> int:
         """Number of queued bytes that have not been written to the socket yet."""

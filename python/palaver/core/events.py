@@ -51,8 +51,7 @@ class BroadcastReceived:
     urgent: bool
     payload: bytes
     number: int | None = field(default=None, compare=False)
-    """Position among the origin's broadcasts with the same urgency, from 0 at each start of the origin. None for an origin of
-    release 0.2, whose broadcasts have no order."""
+    """Position among the origin's broadcasts with the same urgency, from 0 at each start of the origin."""
     epoch: int | None = field(default=None, compare=False)
     """Start of the origin; a later start has a greater epoch. No broadcast of an earlier start follows one of a later start."""
 
@@ -63,7 +62,7 @@ class BroadcastsLost:
 
     count: int
     origin: str | None = None
-    """Member that has sent the broadcasts. None for members of release 0.2, whose broadcasts a full queue has dropped."""
+    """Member that has sent the broadcasts."""
     first: int | None = None
     """``BroadcastReceived.number`` of the first lost broadcast."""
     urgent: bool = False
@@ -139,7 +138,7 @@ class RequestReceived:
     request_id: int
     payload: bytes
     deadline: float | None = field(default=None, compare=False)
-    """Time at which the origin stops waiting, on the clock of ``time.monotonic``. None for an origin of release 0.3."""
+    """Time at which the origin stops waiting, on the clock of ``time.monotonic``."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -226,7 +225,7 @@ class IdentityConflict:
 
 @dataclass(frozen=True, slots=True)
 class Refused:
-    """A node was refused admission, or a member's clock differs from this node's. Each is reported at most once a minute."""
+    """A node or its shared map was refused, or a member's clock differs from this node's. Reported at most once a minute."""
 
     node_id: str
     why: str

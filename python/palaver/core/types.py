@@ -20,7 +20,6 @@ EngineSetting = Literal[
     "quick_gossip", "observers", "quorum", "dead_factor", "dead_factor_unconfirmed", "mass_share", "partition_hold",
     "heal_interval", "resign_interval", "record_age", "tombstone_age", "pause_limit", "sync_interval", "view_window",
     "leave_acknowledgements", "leave_timeout", "return_hold", "flaps_allowed", "max_members", "max_links", "buffer_capacity",
-    "cache_capacity",
 ]  # fmt: skip
 """Name in the `settings` of a cluster member."""
 

@@ -32,7 +32,6 @@ pub enum Error {
     Decode(&'static str),
     Backlog,
     NoMember,
-    EarlierRelease,
     TagName,
     NoLink,
     StaleHello,
@@ -112,9 +111,6 @@ impl fmt::Display for Error {
                 write!(f, "earlier messages still wait for their receivers: try again after the event Writable")
             }
             Self::NoMember => write!(f, "the receiver is this node itself, is unknown, is dead or has left"),
-            Self::EarlierRelease => {
-                write!(f, "the receiver runs release 0.2 or earlier, which only receives broadcasts")
-            }
             Self::TagName => write!(f, "the name of a tag must have 1 to 255 bytes"),
             Self::NoLink => write!(f, "no link with this node has been established: exchange handshake messages first"),
             Self::StaleHello => write!(f, "the handshake message is this node's own, or not newer than the stored one"),

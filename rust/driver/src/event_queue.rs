@@ -1,8 +1,7 @@
 //! Bounded queue of events from the node's thread to the application.
 //!
 //! Membership changes are merged, so that at most one batch is queued, with one change per member. Suspicions are merged likewise. Messages
-//! are never dropped: the engine delivers only as many as [`EventQueue::room`] allows. Only gossiped broadcasts of release 0.2 cannot wait.
-//! In a full lane, they are dropped and counted. The latest [`MAX_LINKS`] incoming links and
+//! are never dropped: the engine delivers only as many as [`EventQueue::room`] allows. The latest [`MAX_LINKS`] incoming links and
 //! [`MAX_OTHER_EVENTS`] other events are kept. A file descriptor is readable while the queue is not empty.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -36,8 +35,6 @@ impl PartialEq for LinkSocket {
 pub enum DriverEvent {
     /// Event of the engine.
     Engine(Event),
-    /// Number of gossiped broadcasts that were dropped, because the application was too slow.
-    BroadcastsLost(u64),
     /// The application's event loop has sent no heartbeat for this many seconds. The node now reports that it is draining.
     Blocked(f64),
     /// The application's event loop sends heartbeats again, after a stall of this many seconds.
@@ -80,7 +77,6 @@ struct EventQueueState {
     /// Lane and weight of the drained messages that the application has not released yet, oldest first.
     held: VecDeque<(Lane, usize)>,
     has_writable: bool,
-    lost: u64,
     total_lost: u64,
 }
 
@@ -172,11 +168,7 @@ impl EventQueue {
 
 /// Return the lane and the weight of an event that takes room in a lane.
 fn place_of(event: &DriverEvent) -> Option<(Lane, usize)> {
-    let event = match event {
-        DriverEvent::Engine(event) => event,
-        DriverEvent::BroadcastsLost(_) => return Some((Lane::Ordinary, 0)),
-        _ => return None,
-    };
+    let DriverEvent::Engine(event) = event else { return None };
     let (lane, size) = match event {
         Event::Broadcast { urgent, payload, .. } => (Lane::of_broadcast(*urgent), payload.len()),
         Event::BroadcastsLost { urgent, .. } => (Lane::of_broadcast(*urgent), 0),
@@ -245,13 +237,8 @@ impl EventQueueState {
 
     fn put_message(&mut self, event: Event, place: Option<(Lane, usize)>) {
         let Some((lane, weight)) = place else { return };
-        match event {
-            Event::Broadcast { number: None, .. } if self.weights[lane as usize] >= self.max_weight => {
-                (self.lost, self.total_lost) = (self.lost + 1, self.total_lost + 1);
-                return;
-            }
-            Event::BroadcastsLost { count, .. } => self.total_lost = self.total_lost.saturating_add(count),
-            _ => {}
+        if let Event::BroadcastsLost { count, .. } = event {
+            self.total_lost = self.total_lost.saturating_add(count);
         }
         self.weights[lane as usize] += weight;
         self.was_full[lane as usize] |= self.weights[lane as usize] >= self.max_weight;
@@ -261,10 +248,6 @@ impl EventQueueState {
     fn take(&mut self) -> Vec<DriverEvent> {
         self.has_writable = false;
         let mut events = Vec::with_capacity(self.entries.len());
-        let lost = take(&mut self.lost);
-        if lost > 0 {
-            events.push(DriverEvent::BroadcastsLost(lost)); // first, because later events may depend on a dropped broadcast
-        }
         for entry in self.entries.drain(..) {
             match entry {
                 QueueEntry::Changes => {
@@ -294,6 +277,7 @@ impl EventQueueState {
 mod tests {
     use super::*;
     use palaver_gossip::Status::{self, Alive, Dead, Unreachable};
+    use palaver_gossip::Time;
     use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
     fn id(byte: u8) -> NodeId {
@@ -310,16 +294,8 @@ mod tests {
             epoch: 1,
             urgent,
             payload: vec![number].into(),
-            number: None,
+            number: number.into(),
         })
-    }
-
-    fn payloads(events: &[DriverEvent]) -> Vec<u8> {
-        let payload = |event: &DriverEvent| match event {
-            DriverEvent::Engine(Event::Broadcast { payload, .. }) => Some(payload.parts()[0][0]),
-            _ => None,
-        };
-        events.iter().filter_map(payload).collect()
     }
 
     fn readable(queue: &EventQueue) -> bool {
@@ -361,22 +337,11 @@ mod tests {
     }
 
     #[test]
-    fn event_queue_counts_gossiped_broadcasts_beyond_its_capacity_as_lost() {
-        let queue = EventQueue::new(3).unwrap();
-        for number in 0..5 {
-            queue.push(broadcast(number, false)); // 3 and 4 are dropped
-        }
-        queue.push(broadcast(9, true));
-        let (events, has_new_room) = queue.drain(false);
-        assert_eq!(events[0], DriverEvent::BroadcastsLost(2));
-        assert_eq!((payloads(&events), has_new_room, queue.total_lost()), (vec![0, 1, 2, 9], true, 2));
-    }
-
-    #[test]
     fn drained_messages_occupy_event_queue_capacity_until_released_in_order() {
         let queue = EventQueue::new(3).unwrap();
         let message = |size| DriverEvent::Engine(Event::Message { origin: id(1), payload: vec![0; size] });
-        let request = DriverEvent::Engine(Event::Request { origin: id(1), id: 1, payload: Vec::new(), deadline: None });
+        let request =
+            DriverEvent::Engine(Event::Request { origin: id(1), id: 1, payload: Vec::new(), deadline: Time::ZERO });
         queue.push_all([broadcast(1, true), message(4_096), message(0), request]);
         assert_eq!(queue.room(), [3, 2, 0, 2]);
         assert_eq!(queue.drain(true).0.len(), 4);
@@ -392,12 +357,11 @@ mod tests {
             let node = (round % 5) as u8;
             queue.push(view(node, Some(Alive), Some(Dead), u64::from(round)));
             queue.push(DriverEvent::Engine(Event::Suspected { node: id(node), suspect: round % 2 == 0 }));
-            queue.push(broadcast(node, false));
             queue.push(DriverEvent::Engine(Event::Paused(f64::from(round))));
         }
         queue.push(DriverEvent::Stopped { acknowledged: 2, reason: "left".to_owned() });
         let events = queue.drain(false).0;
-        assert_eq!(events.len(), 1 + 1 + 5 + 8 + MAX_OTHER_EVENTS + 1);
+        assert_eq!(events.len(), 1 + 5 + MAX_OTHER_EVENTS + 1);
         assert!(events.contains(&DriverEvent::Engine(Event::Paused(9_999.0))));
         assert_eq!(events.last(), Some(&DriverEvent::Stopped { acknowledged: 2, reason: "left".to_owned() }));
     }

@@ -44,7 +44,7 @@ const INBOUND_TIMEOUT: f64 = 10.0;
 const OUTBOUND_TIMEOUT: f64 = 5.0;
 const MAX_ACCEPTS: usize = 64;
 const LENGTH: usize = 4;
-/// First four bytes of a connection that is an application link. Invalid as a length, so older nodes close the connection.
+/// First four bytes of a connection that is an application link. Invalid as the length of a message.
 const LINK_PREFIX: [u8; LENGTH] = *b"PLNK";
 /// First four bytes of a connection that carries many messages. Invalid as a length, too.
 const BULK_PREFIX: [u8; LENGTH] = *b"PBLK";

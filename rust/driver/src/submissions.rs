@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use palaver_gossip::Error;
-use palaver_gossip::engine::{Engine, PackedPayloads, Room};
+use palaver_gossip::engine::{Engine, EngineConfig, PackedPayloads};
 
 /// Room that a lane must have again before a refused application is told so, in bytes.
 const WRITABLE_BYTES: usize = 512 << 10;
@@ -23,8 +23,8 @@ struct LaneQueue {
     count: usize,
     /// Sum of [`cost`] over the queued payloads.
     cost: usize,
-    /// Room of the engine, without the queued payloads.
-    room: Room,
+    /// Room of the engine, without the queued payloads, in bytes.
+    room: usize,
     has_refused: bool,
     /// Whether the latest [`Submissions::take`] has found broadcasts. The thread then looks again soon, and need not be woken for each.
     is_watched: bool,
@@ -52,7 +52,6 @@ impl LaneQueue {
 struct SubmissionState {
     /// Ordinary and urgent broadcasts.
     lanes: [LaneQueue; 2],
-    max_size: usize,
     is_closed: bool,
 }
 
@@ -74,8 +73,7 @@ impl Submissions {
             has_refused: false,
             is_watched: false,
         };
-        let state =
-            SubmissionState { lanes: [lane(false), lane(true)], max_size: engine.max_broadcast(), is_closed: false };
+        let state = SubmissionState { lanes: [lane(false), lane(true)], is_closed: false };
         Self(Mutex::new(state))
     }
 
@@ -89,9 +87,9 @@ impl Submissions {
         if state.is_closed {
             return Err(Error::Stopped);
         }
-        Error::check_size("broadcast", payload.len(), state.max_size)?;
+        Error::check_size("broadcast", payload.len(), EngineConfig::MAX_MESSAGE)?;
         let lane = &mut state.lanes[usize::from(urgent)];
-        if lane.cost >= lane.room.bytes || lane.count >= lane.room.messages {
+        if lane.cost >= lane.room {
             lane.has_refused = true;
             return Err(Error::Backlog);
         }
@@ -115,19 +113,17 @@ impl Submissions {
         lane.count -= taken_count;
         lane.cost -= taken_cost;
         lane.is_watched = !taken.is_empty();
-        lane.room.bytes = lane.room.bytes.saturating_sub(taken_cost);
-        lane.room.messages = lane.room.messages.saturating_sub(taken_count);
+        lane.room = lane.room.saturating_sub(taken_cost);
         taken
     }
 
     /// Copy the room from the engine. Return whether a lane that has refused a broadcast has room again, and whether any are queued.
     pub(crate) fn publish(&self, engine: &Engine) -> (bool, bool) {
         let mut state = self.lock();
-        state.max_size = engine.max_broadcast();
         let mut is_writable = false;
         for (lane, urgent) in state.lanes.iter_mut().zip([false, true]) {
             lane.room = engine.room(urgent);
-            if lane.room.bytes >= lane.cost + WRITABLE_BYTES && lane.room.messages > lane.count {
+            if lane.room >= lane.cost + WRITABLE_BYTES {
                 is_writable |= std::mem::take(&mut lane.has_refused);
             }
         }

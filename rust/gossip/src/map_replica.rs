@@ -106,8 +106,6 @@ pub struct MapReplica {
     has_lost_source: bool,
     is_closed: bool,
     pub(crate) was_last_copy: bool,
-    /// Latest wall clock time for local writes, in Unix microseconds.
-    pub(crate) max_write_time: u64,
     /// Whether the engine will look for unpublished writes without a command.
     pub(crate) is_push_scheduled: bool,
 }
@@ -135,7 +133,6 @@ impl MapReplica {
             has_lost_source: false,
             is_closed: false,
             was_last_copy: false,
-            max_write_time: u64::MAX,
             is_push_scheduled: false,
         }
     }
@@ -164,11 +161,6 @@ impl MapReplica {
     pub fn write(&mut self, key: &str, value: Option<&[u8]>, time: MapTime) -> Result<(), Error> {
         if self.is_closed {
             return Err(Error::Stopped);
-        }
-        if time.unix_micros > self.max_write_time {
-            let what = "this member's clock is hours ahead of the holders of release 0.7: its Unix time";
-            let [max, got] = [self.max_write_time, time.unix_micros].map(|micros| (micros / 1_000_000) as f64);
-            return Err(Error::OutOfRange { what, min: 0.0, max, got });
         }
         self.clock.set(time);
         let hash = hash_key(key);

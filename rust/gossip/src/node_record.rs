@@ -272,7 +272,7 @@ impl NodeRecord {
                     self.admission = Some(AdmissionTicket::from_bytes(value).or(Err(malformed))?);
                 }
                 TAG_LINKS => self.handshake_info.iter_mut().for_each(|info| info.takes_links = true),
-                // Release 0.2 accepts any value here, and all members must accept the same records.
+                // Any value is valid here, because all members must accept the same records.
                 TAG_TAGS => self.tags = TagsField::Inline(value.to_vec()),
                 TAG_TAGS_HASH => self.tags = value.try_into().map_or(TagsField::None, TagsField::Hash),
                 TAG_STREAM_ENDS if self.precedence.status() == Status::Left => {

@@ -30,10 +30,7 @@ pub const KIND_CERTIFICATE: u8 = 0x05;
 /// Record type of a [`Ban`](crate::engine::Ban).
 pub const KIND_BAN: u8 = 0x06;
 
-/// Record type of a signed application broadcast.
-pub const KIND_BROADCAST: u8 = 0x07;
-
-/// Record type of a signed batch of broadcasts.
+/// Record type of a signed batch of broadcasts. The type 0x07 is retired, and must not be reused.
 pub const KIND_BATCH: u8 = 0x08;
 
 /// Record type of the number of members that the sender expects to be reachable (8 bytes, little-endian). Never stored or forwarded.

@@ -273,7 +273,7 @@ impl StreamDescription {
 impl SenderStatus {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let (has_id, has_description) = (self.description_id.is_some(), self.description.is_some());
-        let [low, high] = unpack(!self.tier); // inverted, so that the zeros of earlier releases mean no limit
+        let [low, high] = unpack(!self.tier); // inverted, so that zeros mean no limit
         let mut out =
             vec![pack([self.echo.is_some(), self.is_probe, self.is_speaking, has_id, has_description, low, high])];
         self.echo.into_iter().for_each(|echo| put_number(&mut out, echo.into()));

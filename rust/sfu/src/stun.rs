@@ -51,7 +51,7 @@ pub(crate) fn is_relayed(check: &[u8]) -> bool {
     find_attribute(check, RELAYED).is_some()
 }
 
-/// Return the address of the TURN allocation that has sent a check. The servers of release 0.5 mark a check without this address.
+/// Return the address of the TURN allocation that has sent a check.
 pub(crate) fn relayed_address(check: &[u8]) -> Option<SocketAddr> {
     let &[ip @ .., _, _, high, low] = find_attribute(check, RELAYED)?.1.first_chunk::<20>()?;
     Some((Ipv6Addr::from(ip).to_canonical(), u16::from_be_bytes([high, low])).into())

@@ -3,7 +3,6 @@
 //! | events | bound |
 //! |---|---|
 //! | broadcasts, gaps, messages, requests and replies | the engine delivers only [`LANE_ROOM`], and then slows their senders down |
-//! | gossiped broadcasts of release 0.2, which cannot wait | dropped and counted beyond [`LANE_ROOM`] |
 //! | results of the caller's own commands | one for each command |
 //! | notices about the view, whose current state the caller can query | the latest [`MAX_NOTICES`] |
 
@@ -20,16 +19,9 @@ const MAX_NOTICES: usize = 4_096;
 pub struct EventQueue {
     events: VecDeque<Event>,
     notices: usize,
-    gossiped_broadcasts: usize,
-    dropped_broadcasts: u64,
 }
 
 impl EventQueue {
-    /// Return the number of broadcasts from members of release 0.2 that were dropped, because the queue was full.
-    pub fn dropped_broadcasts(&self) -> u64 {
-        self.dropped_broadcasts
-    }
-
     /// Return the events, oldest first.
     pub fn into_events(self) -> VecDeque<Event> {
         self.events
@@ -40,13 +32,7 @@ impl EventQueue {
     }
 
     pub(crate) fn push(&mut self, event: Event) {
-        if matches!(event, Event::Broadcast { number: None, .. }) {
-            if self.gossiped_broadcasts == LANE_ROOM {
-                self.dropped_broadcasts += 1;
-                return;
-            }
-            self.gossiped_broadcasts += 1;
-        } else if is_notice(&event) {
+        if is_notice(&event) {
             if self.notices < MAX_NOTICES {
                 self.notices += 1;
             } else if let Some(oldest) = self.events.iter().position(is_notice) {

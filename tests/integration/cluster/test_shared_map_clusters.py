@@ -1,4 +1,4 @@
-"""SharedMap with real sockets and default options: its traffic, a partition of 100 members, and a member of release 0.6."""
+"""SharedMap with real sockets and default options: its traffic, a partition of 100 members, and a member of the last release."""
 
 import secrets
 import subprocess
@@ -9,8 +9,7 @@ from contextlib import ExitStack, closing
 import pytest
 
 from harness.networks.host_network import HostNetwork, needs_hosts
-from harness.releases.earlier_release import LAST_RELEASE, RELEASE_0_6, earlier_python, missing_history
-from harness.suite.suites import for_soak
+from harness.releases.earlier_release import LAST_RELEASE, earlier_python, missing_history
 from harness.suite.waiting import TIMEOUT_SECONDS, poll_until
 from palaver.core import BlockingCluster
 
@@ -38,11 +37,10 @@ def write_a_megabyte(member: BlockingCluster) -> None:
     assert member.flush(TIMEOUT_SECONDS) == []
 
 
-@pytest.mark.parametrize("release", [LAST_RELEASE, *for_soak(RELEASE_0_6)])  # 0.6 has no map
-def test_a_member_of_an_earlier_release_is_the_seed_of_holders_and_sees_nothing_of_their_map(release: str) -> None:
+def test_a_member_of_the_last_release_is_the_seed_of_holders_and_sees_nothing_of_their_map() -> None:
     if reason := missing_history():
         pytest.skip(reason)
-    command = [str(earlier_python(release)), "-I", "-c", EARLIER_MEMBER]
+    command = [str(earlier_python(LAST_RELEASE)), "-I", "-c", EARLIER_MEMBER]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as earlier:
         assert earlier.stdout is not None
         seeds = [earlier.stdout.readline().strip()]

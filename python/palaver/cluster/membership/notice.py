@@ -14,8 +14,7 @@ from palaver.errors import PalaverError
 
 SIGNATURE_CONTEXT: Final = b"palaver notice v1\0"
 MAX_AUTHORITIES: Final = 8
-"""Maximum number of keys in an AuthorityKeysUpdate. Eight keys and the signature take 400 of the 850 bytes that a broadcast
-may have while a member of release 0.2 is in the cluster."""
+"""Maximum number of keys in an AuthorityKeysUpdate."""
 NOTICE_PREFIX: Final = b"PN1"
 """First bytes of a gossip broadcast that carries an authority's signed notice, as opposed to application data."""
 

@@ -23,7 +23,7 @@ pub(crate) struct BroadcastRun {
     epoch: Py<PyAny>,
     urgent: bool,
     /// Payloads with their numbers.
-    unread: GilAwareMutex<vec::IntoIter<(Payload, Option<u64>)>>,
+    unread: GilAwareMutex<vec::IntoIter<(Payload, u64)>>,
 }
 
 impl BroadcastRun {

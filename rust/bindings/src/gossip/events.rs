@@ -4,7 +4,7 @@ use std::os::fd::{AsRawFd, IntoRawFd};
 
 use palaver_driver::{DriverEvent, JoinProgress, Reachability};
 use palaver_gossip::engine::{Event, JoinCause, Member, MemberChange, Payload, RequestFailure, StreamStart};
-use palaver_gossip::{NodeId, Status, Time};
+use palaver_gossip::{NodeId, Status};
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
 use pyo3::types::{PyBytes, PyDict, PyTuple, PyType};
@@ -62,7 +62,7 @@ pub(crate) fn broadcast_received<'py>(
     epoch: &Bound<'py, PyAny>,
     urgent: bool,
     payload: Payload,
-    number: Option<u64>,
+    number: u64,
 ) -> PyResult<Bound<'py, PyAny>> {
     static CLASS: PyOnceLock<BroadcastClass> = PyOnceLock::new();
     let py = origin.py();
@@ -99,7 +99,6 @@ pub(crate) fn events(py: Python<'_>, queued: impl IntoIterator<Item = DriverEven
 pub(crate) fn driver_event(py: Python<'_>, event: DriverEvent) -> PyResult<Bound<'_, PyAny>> {
     match event {
         DriverEvent::Engine(event) => engine_event(py, event),
-        DriverEvent::BroadcastsLost(count) => new_object(py, "BroadcastsLost", (count,)),
         DriverEvent::Blocked(seconds) => new_object(py, "Blocked", (seconds,)),
         DriverEvent::Unblocked(seconds) => new_object(py, "Unblocked", (seconds,)),
         DriverEvent::LinkOffered { socket, from } => {
@@ -143,7 +142,7 @@ fn engine_event(py: Python<'_>, event: Event) -> PyResult<Bound<'_, PyAny>> {
             new_object(py, "DeliveryStalled", (id_text(py, &node), is_incoming))
         }
         Event::Request { origin, id, payload, deadline } => {
-            new_object(py, "RequestReceived", (id_text(py, &origin), id, payload, deadline.map(Time::seconds)))
+            new_object(py, "RequestReceived", (id_text(py, &origin), id, payload, deadline.seconds()))
         }
         Event::Reply { origin, id, payload } => new_object(py, "ReplyReceived", (id_text(py, &origin), id, payload)),
         Event::RequestFailed { node, id, failure } => {

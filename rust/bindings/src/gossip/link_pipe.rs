@@ -142,17 +142,6 @@ impl EncryptedLinkPipe {
         self.outgoing_ring = None;
     }
 
-    /// Return `client_link`, under its former name.
-    #[getter]
-    fn ferry(&self, py: Python<'_>) -> Option<Py<ClientTrafficLink>> {
-        self.client_link.as_ref().map(|link| link.clone_ref(py))
-    }
-
-    #[setter]
-    fn set_ferry(&mut self, link: Option<Py<ClientTrafficLink>>) {
-        self.client_link = link;
-    }
-
     fn __traverse__(&self, visit: PyVisit<'_>) -> Result<(), PyTraverseError> {
         visit.call(&self.pairwise)?;
         visit.call(&self.wake)?;

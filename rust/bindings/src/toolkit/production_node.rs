@@ -393,8 +393,7 @@ impl ProductionNode {
 
     fn drain<'py>(&self, py: Python<'py>) -> CoreResult<Vec<Bound<'py, PyAny>>> {
         let queue = self.run(py, LATEST, |local, _| local.take_events())?;
-        let gap = Some(queue.dropped_broadcasts()).filter(|count| *count > 0).map(DriverEvent::BroadcastsLost);
-        Ok(events::events(py, gap.into_iter().chain(queue.into_events().into_iter().map(DriverEvent::Engine)))?)
+        Ok(events::events(py, queue.into_events().into_iter().map(DriverEvent::Engine))?)
     }
 
     fn print_membership(&self, py: Python<'_>) -> CoreResult<()> {

@@ -69,8 +69,6 @@ pub struct EngineConfig {
     pub packet_bytes: usize,
     /// Maximum number of updates in the gossip queue.
     pub buffer_capacity: usize,
-    /// Number of recent gossiped broadcasts whose ids are remembered for duplicate detection.
-    pub cache_capacity: usize,
     /// Whether the application accepts TCP links from other nodes. Announced to them in this node's record.
     pub takes_links: bool,
     /// Whether large packets may use AES-256-GCM. Off by default, because the bytes of packets then depend on the processor and the build.
@@ -89,11 +87,8 @@ impl EngineConfig {
     pub const MAX_SEEDS: usize = 64;
     /// Maximum size of a broadcast, message, request or reply, in bytes.
     pub const MAX_MESSAGE: usize = 64 << 10;
-    /// Maximum size of a broadcast that members of release 0.2 can receive, in bytes. It must fit into one datagram.
-    pub const MAX_GOSSIPED: usize = 850;
-    /// Lowest and highest supported version of the protocol. Version 2 (release 0.3) has logs of messages, and tags. Version 3 is
-    /// that of release 0.4, and version 4 that of release 0.7.
-    pub const VERSIONS: (u8, u8) = (1, 4);
+    /// Lowest and highest supported version of the protocol. Nodes whose ranges do not overlap refuse each other.
+    pub const VERSIONS: (u8, u8) = (4, 4);
 
     /// Return the default settings for the cluster with this name and admission policy.
     pub fn new(cluster: &str, admission: AdmissionPolicy) -> Self {
@@ -128,7 +123,6 @@ impl EngineConfig {
             max_links: 1 << 16,
             packet_bytes: 1_200,
             buffer_capacity: 1 << 14,
-            cache_capacity: 1 << 14,
             takes_links: false,
             allows_aes: false,
             subscribes: false,
@@ -178,7 +172,6 @@ impl EngineConfig {
             "max_members" => &mut self.max_members,
             "max_links" => &mut self.max_links,
             "buffer_capacity" => &mut self.buffer_capacity,
-            "cache_capacity" => &mut self.cache_capacity,
             _ => return None,
         })
     }
@@ -271,8 +264,6 @@ pub struct SafetyRuleSwitches {
     pub heal: bool,
     /// Start an anti-entropy exchange when a peer's membership hash differs.
     pub anti_entropy: bool,
-    /// Deliver each gossiped broadcast once.
-    pub deduplicate: bool,
     /// Reject old records of removed members, which would otherwise reappear.
     pub tombstones: bool,
     /// Write a new incarnation to the log before it is used.
@@ -301,7 +292,6 @@ impl Default for SafetyRuleSwitches {
             partition_guard: true,
             heal: true,
             anti_entropy: true,
-            deduplicate: true,
             tombstones: true,
             reserve_incarnations: true,
             versions: EngineConfig::VERSIONS,

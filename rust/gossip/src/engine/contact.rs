@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use super::EngineConfig;
 use crate::membership::StoredRecord;
 use crate::node_record::{StreamPositions, TagsField};
 use crate::{AdmissionTicket, ClusterTag, Hello, NodeId, NodeRecord, VersionedStatus};
@@ -17,6 +18,7 @@ pub(super) struct VerifiedNodeRecord {
     pub(super) address: Option<SocketAddr>,
     pub(super) epoch: u64,
     pub(super) exchange_key: Option<[u8; 32]>,
+    /// Range of protocol versions. A record that a program has made with [`NodeRecord::sign`] names none, and fits any node.
     pub(super) versions: (u8, u8),
     /// Hash of the member's region and zone, or zero if both are unknown.
     pub(super) zone: u64,
@@ -37,7 +39,7 @@ impl VerifiedNodeRecord {
             address: record.address().parse().ok(),
             epoch: handshake_info.map_or(0, |info| info.epoch),
             exchange_key: handshake_info.map(|info| info.exchange_key),
-            versions: handshake_info.map_or((1, 1), |info| info.versions),
+            versions: handshake_info.map_or(EngineConfig::VERSIONS, |info| info.versions),
             zone: record.metadata().zone_hash(),
             ticket: record.admission().map(|ticket| Box::new(*ticket)),
             tags: record.tags.clone(),

@@ -59,7 +59,7 @@ impl Engine {
         self.sweep_clock_jumps();
         let is_expired = |id: &NodeId| self.contacts.get(id).is_none_or(|contact| self.has_surely_expired(contact));
         let departed = self.proven_statuses().filter(|(_, status)| matches!(status, Status::Dead | Status::Left));
-        let departed = departed.map(|(id, _)| id).chain(self.removable_unproven());
+        let departed = departed.map(|(id, _)| id).chain(self.unproven(Status::Dead));
         let mut old: Vec<NodeId> = departed.filter(|id| *id != self.id && is_expired(id)).collect();
         old.sort_unstable();
         for id in old {
@@ -95,7 +95,6 @@ impl Engine {
         self.certificates.remove(id);
         self.vitals.remove(id);
         self.flaps.forget(id);
-        self.broadcasts.replay_guard.forget(id);
         self.update_cursors(id);
         self.update_subscription(id);
         self.update_tags(id);

@@ -93,9 +93,8 @@ impl Engine {
                     self.output.events.push(Event::Flushed { id, unconfirmed, awaits_join });
                 }
                 None => {
-                    // Members of release 0.2 never acknowledge, and a member that has left expects nothing more.
-                    let counts =
-                        |id: &NodeId| !self.outgoing.earlier_members.contains(id) && !self.has_status(id, Status::Left);
+                    // A member that has left expects nothing more.
+                    let counts = |id: &NodeId| !self.has_status(id, Status::Left);
                     self.announce_departure(
                         !awaits_join && !unconfirmed.iter().any(counts) && self.finish_map_handover(),
                     );

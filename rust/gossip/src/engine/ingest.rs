@@ -6,7 +6,7 @@
 //! | certificate | a quorum of members has signed accusations of the subject's current incarnation |
 //! | status dead | there is a certificate for that incarnation |
 //! | ban | signed by an administrator; never expires |
-//! | vitals, broadcast, batch | signed by their origin, which is a member |
+//! | vitals, batch | signed by their origin, which is a member |
 //!
 //! Accepted new records are merged, logged and gossiped on. A node never accepts a report about itself, but refutes it.
 
@@ -46,7 +46,6 @@ impl Engine {
             record::KIND_CERTIFICATE => self.handle_certificate(FailureCertificate::decode(part.body())?),
             record::KIND_BAN => self.handle_ban(Ban::decode(part.body(), self.cluster)?)?,
             record::KIND_VITALS => self.handle_vitals(part)?,
-            record::KIND_BROADCAST => self.handle_broadcast(part)?,
             record::KIND_BATCH => self.handle_forwarded(part.body(), true)?,
             record::KIND_EXPECTED_SIZE => self.adopt_expected_size(part.body()),
             record::KIND_ACCUSATION if self.is_other_protocol() => {

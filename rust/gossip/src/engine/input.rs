@@ -49,7 +49,7 @@ pub enum Command {
     Leave,
     /// Leave as [`Command::Leave`] does, but wait for slow readers for nearly this many seconds.
     LeaveWithin(f64),
-    /// Broadcast a payload of at most [`super::Engine::max_broadcast`] bytes. Each member of the view gets it once and in order, or
+    /// Broadcast a payload of at most [`super::EngineConfig::MAX_MESSAGE`] bytes. Each member of the view gets it once and in order, or
     /// [`super::Event::BroadcastsLost`] in its place. Fails without [`super::Engine::room`]; [`super::Event::Writable`] then follows.
     Broadcast {
         /// Whether the broadcast uses the urgent lane, which a backlog of ordinary broadcasts does not delay.

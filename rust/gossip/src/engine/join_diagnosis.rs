@@ -20,7 +20,7 @@
 //! | notice | `PN`, version (1), the inquiry's token (8), kind (1), text |
 //!
 //! Neither packet is encrypted, and neither changes the membership or the course of a join. A notice reveals no record, and the notices for
-//! an inquiry are together shorter than the inquiry. Releases up to 0.4 drop both packets.
+//! an inquiry are together shorter than the inquiry.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;

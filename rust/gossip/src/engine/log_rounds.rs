@@ -2,7 +2,6 @@
 
 use super::batch::Lane;
 use super::bulk_window::MIN_WINDOW;
-use super::contact::VerifiedNodeRecord;
 use super::member_cursor::{BulkStep, MemberCursor, Transmission};
 use super::message_sending::{LOG_BYTES, LogKey, WRITABLE_BYTES};
 use super::outgoing_log::{MAX_LAG, OutgoingLog};
@@ -26,17 +25,10 @@ const WATCH_INTERVAL: f64 = 0.1;
 const BULK_BYTES_PER_DATAGRAM: u64 = 8 << 10;
 /// Maximum number of batches in flight over TCP to all receivers of a log, because each receiver's copy may wait in memory.
 const BULK_BATCHES_IN_FLIGHT: u64 = 16_384;
-/// Lowest version of the protocol with bulk messages and bursts.
-const BULK_VERSION: u8 = 3;
 /// Time of silence after which the newest batch is gossiped for a living member, which may be reachable through others, in seconds.
 const ANNOUNCE_AFTER: f64 = 1.0;
 
 impl Engine {
-    /// Return whether both this node and a member know bulk messages and bursts.
-    pub(super) fn shares_bulk_with(&self, contact: &VerifiedNodeRecord) -> bool {
-        contact.versions.1.min(self.config.rules.versions.1) >= BULK_VERSION
-    }
-
     pub(super) fn handle_acknowledgement(&mut self, sender: &NodeId, sender_epoch: u64, ack: &Acknowledgement) {
         let (key, now) = (ack.lane.log_to(sender), self.clock.now);
         let Some(log) = self.outgoing.logs.get_mut(&key) else { return };
@@ -116,7 +108,7 @@ impl Engine {
                 write_batch(&mut batches, batch.as_bytes());
             }
             self.counters.batches += numbers.len() as u64;
-            let message = self.data_message(id, DataHeader { serial, ..header }, &batches);
+            let message = self.data_message(DataHeader { serial, ..header }, &batches);
             let transport = if is_stream { Transport::Tcp } else { Transport::Udp };
             self.send_packet_by(route, id, message.kind(), message.to_packet(), transport, is_stream);
         }
@@ -139,9 +131,7 @@ impl Engine {
             match step {
                 BulkStep::Test(serial) => header.serial = serial,
                 BulkStep::Send(first) => {
-                    // A member of release 0.3 may ask any other member for these batches, and needs a signature for each.
-                    is_burst =
-                        key.0.is_broadcast() && log.cursors.values().all(|other| other.takes_bulk || other.is_dead);
+                    is_burst = key.0.is_broadcast();
                     let end = log.write_bulk(first, &self.identity.keys, is_burst, &mut packet)?;
                     header.serial = log.cursors.get_mut(id)?.record_bulk(first, end);
                     self.counters.batches += end - first;

@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use super::application::BroadcastTracker;
+use super::batch::Lane;
 use super::budget::SignatureBudget;
 use super::config::{DetectionProtocol, EngineConfig};
 use super::contact::VerifiedNodeRecord;
@@ -97,7 +97,6 @@ pub struct Engine {
     /// Generator for choosing the receivers of messages. `rng` is for jitter and shuffling.
     pub(super) target_rng: Rng,
     pub(super) gossip_schedule: GossipSchedule,
-    pub(super) broadcasts: BroadcastTracker,
     pub(super) outgoing: OutgoingMessages,
     pub(super) incoming: IncomingMessages,
     pub(super) routes: Routes,
@@ -191,7 +190,6 @@ impl Engine {
             buffer: BroadcastBuffer::new(config.buffer_capacity, hasher)?,
             target_rng: Rng::new(rng.bits()),
             gossip_schedule: GossipSchedule::default(),
-            broadcasts: BroadcastTracker::new(config.cache_capacity, config.max_members, hasher)?,
             outgoing: OutgoingMessages::default(),
             incoming: IncomingMessages::default(),
             routes: Routes::default(),
@@ -350,7 +348,8 @@ impl Engine {
                 let too_long =
                     |payload: &[u8]| Error::check_size("broadcast", payload.len(), EngineConfig::MAX_MESSAGE);
                 payloads.iter().flat_map(PackedPayloads::iter).try_for_each(too_long)?;
-                payloads.iter().flat_map(PackedPayloads::iter).for_each(|payload| self.take_broadcast(urgent, payload));
+                let key = (Lane::of_broadcast(urgent), None);
+                payloads.iter().flat_map(PackedPayloads::iter).for_each(|payload| self.append(key, payload));
             }
             Command::Flush { id, timeout } => self.flush(Some(id), timeout, timeout),
             Command::Send { to, payload } => self.send_message(to, &payload)?,
@@ -405,7 +404,7 @@ impl Engine {
         };
         let precedence = VersionedStatus::new(incarnation, status)?;
         let handshake_info = self.links.handshake_info(&self.config);
-        let ends = if status == Status::Left { self.stream_ends() } else { None };
+        let ends = (status == Status::Left).then(|| self.stream_ends());
         let contact = self.identity.sign(precedence, issued_at, &handshake_info, &self.tags.published, ends)?;
         let refutes = precedence.incarnation() > self.incarnation();
         let before = std::mem::replace(&mut self.own.contact, Arc::clone(&contact));

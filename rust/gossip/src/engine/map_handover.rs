@@ -51,11 +51,11 @@ impl Engine {
     pub(super) fn record_holder_departure(&mut self, id: &NodeId) {
         let (Some(peer), Some(address)) = (self.map_peer(id), self.address(id)) else { return };
         let is_founder = peer.is_founder;
-        // Release 0.7 does not report that it is a founder.
+        // A seed that had seeds of its own is no founder, but may return without any.
         if is_founder || (peer.is_holder && !self.seeds.may_found && self.seeds.configured.contains(&address)) {
             self.remember_former_holder(address);
         }
-        if is_founder && self.staying_holders().all(|(other, peer)| other > self.id || !peer.reads_ages) {
+        if is_founder && self.staying_holders().all(|(other, _)| other > self.id) {
             self.search_for_founder(*id, FOUNDER_SEARCH);
         }
     }
@@ -85,7 +85,7 @@ impl Engine {
 
     fn pass_search_on(&mut self, heir: &NodeId) {
         let Some((founder, until)) = self.map.handover.search else { return };
-        if self.clock.now < until && self.map_peer(heir).is_some_and(|peer| peer.reads_ages) {
+        if self.clock.now < until {
             let seconds = until.since(self.clock.now) as u64;
             self.send_map(heir, &MapMessage::Search { founder, seconds }, Transport::Udp);
         }

@@ -14,9 +14,9 @@
 //! | 7 | sums | request id (8), 256 bucket sums (8 each) |
 //! | 8 | page request | request id (8), bucket bits (32), first and last key hash (16 each), known fingerprints (8 each) |
 //! | 9 | page | request id (8), last key hash that the page covers (16), entries |
-//! | 10 | search | id of a founder that has left (16), remaining seconds (8); not sent to release 0.7 |
+//! | 10 | search | id of a founder that has left (16), remaining seconds (8) |
 //!
-//! The header's first byte has its flags in the order of the fields, from the lowest bit. Release 0.7 reads only the first flag. With the
+//! The header's first byte has its flags in the order of the fields, from the lowest bit. With the
 //! highest bit, the entries are preceded by their number (8) and their ages (8 each).
 //!
 //! A fragment has the kind 255, the id of its message (8), its index and the number of fragments (1 each), and a part of the message.
@@ -42,6 +42,7 @@ const FORM: Error = Error::Decode("a message of the shared map has the wrong len
 #[expect(clippy::struct_excessive_bools, reason = "they are the flags of the format")]
 pub(super) struct MapHeader {
     pub(super) is_loaded: bool,
+    /// Whether the sender understands the ages of entries. Holders without this flag are refused.
     pub(super) reads_ages: bool,
     /// Whether the sender has a fixed address and no seeds.
     pub(super) is_founder: bool,
@@ -91,9 +92,9 @@ fn write_numbers(out: &mut Vec<u8>, numbers: &[u64]) {
 }
 
 /// Append entries to the message in `out`, and flag any ages in its header.
-fn write_entries(out: &mut Vec<u8>, batch: &MapBatch, allows_ages: bool) {
+fn write_entries(out: &mut Vec<u8>, batch: &MapBatch) {
     out.reserve(encoded_size(batch));
-    if allows_ages && !batch.ages.is_empty() {
+    if !batch.ages.is_empty() {
         out[1] |= HAS_AGES;
         write_numbers(out, &[batch.ages.len() as u64]);
         write_numbers(out, &batch.ages);
@@ -128,14 +129,14 @@ impl MapMessage {
         }
     }
 
-    pub(super) fn encode(&self, header: MapHeader, allows_ages: bool) -> Vec<u8> {
+    pub(super) fn encode(&self, header: MapHeader) -> Vec<u8> {
         let mut out = Vec::with_capacity(256);
         let flags = [header.is_loaded, header.reads_ages, header.is_founder, header.is_leaving];
         out.extend([self.kind(), flags.into_iter().rfold(0, |bits, flag| bits << 1 | u8::from(flag))]);
         write_numbers(&mut out, &[header.root, header.pushes, header.received]);
         match self {
             Self::Closed | Self::Compare | Self::Root | Self::ReceiptRequest | Self::Receipt => {}
-            Self::Push(entries) => write_entries(&mut out, entries, allows_ages),
+            Self::Push(entries) => write_entries(&mut out, entries),
             Self::SumsRequest { id } => out.extend(id.to_le_bytes()),
             Self::Sums { id, sums } => {
                 out.extend(id.to_le_bytes());
@@ -151,7 +152,7 @@ impl MapMessage {
             Self::Page { id, last, entries } => {
                 out.extend(id.to_le_bytes());
                 out.extend(last.to_le_bytes());
-                write_entries(&mut out, entries, allows_ages);
+                write_entries(&mut out, entries);
             }
             Self::Search { founder, seconds } => {
                 out.extend(founder.as_bytes());
@@ -252,7 +253,7 @@ mod tests {
         let handle = MapHandle::default();
         let mut replica = handle.lock();
         for message in messages {
-            let bytes = message.encode(header, true);
+            let bytes = message.encode(header);
             assert_eq!(MapMessage::decode(&bytes), Ok((header, message)));
             for at in 0..bytes.len().min(200) {
                 let _ = MapMessage::decode(&bytes[..at]); // rejected, or a shorter message

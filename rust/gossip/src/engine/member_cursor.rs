@@ -99,8 +99,6 @@ pub(super) struct MemberCursor {
     pub(super) is_dead: bool,
     /// Whether the log keeps batches for the member while it is dead.
     pub(super) may_return: bool,
-    /// Whether the member's release knows bulk messages.
-    pub(super) takes_bulk: bool,
     /// Batches from `next` on that have been sent as datagrams.
     sent: VecDeque<SentBatch>,
     bulk: BulkWindow,
@@ -125,7 +123,7 @@ pub(super) struct MemberCursor {
 
 impl MemberCursor {
     /// Create a cursor at `start`. `round_trip` is a first estimate in seconds.
-    pub(super) fn new(epoch: u64, start: (u64, u64), round_trip: f64, takes_bulk: bool, now: Time) -> Self {
+    pub(super) fn new(epoch: u64, start: (u64, u64), round_trip: f64, now: Time) -> Self {
         Self {
             epoch,
             start,
@@ -137,7 +135,6 @@ impl MemberCursor {
             lag: None,
             is_dead: false,
             may_return: false,
-            takes_bulk,
             sent: VecDeque::new(),
             bulk: BulkWindow::default(),
             recent: (now, 0),
@@ -220,7 +217,7 @@ impl MemberCursor {
 
     /// Return the next use of TCP for a log that ends before batch `end`, with at most `limit` batches in flight. Call before `poll`.
     pub(super) fn poll_bulk(&mut self, end: u64, limit: u64, now: Time) -> Option<BulkStep> {
-        if self.next >= end || self.is_dead || self.is_full || !self.takes_bulk {
+        if self.next >= end || self.is_dead || self.is_full {
             return None;
         }
         if !self.bulk.is_busy() {
@@ -320,8 +317,7 @@ impl MemberCursor {
         self.failures = (self.failures.0.saturating_add(u8::from(self.failures.1 != Some(now))), Some(now));
         due.push(Transmission { serial, batches: vec![self.next + index as u64], is_stream: false });
         // The lasting connection gets the first chance, because a connection for each attempt would burden an overloaded member.
-        let max_datagrams = if self.takes_bulk { 2 * MAX_DATAGRAMS } else { MAX_DATAGRAMS };
-        if sends >= max_datagrams && self.last_stream.is_none_or(|last| now.since(last) >= 2.0 * self.timeout()) {
+        if sends >= 2 * MAX_DATAGRAMS && self.last_stream.is_none_or(|last| now.since(last) >= 2.0 * self.timeout()) {
             self.last_stream = Some(now);
             let missing = (self.next..).zip(&self.sent).filter(|(_, batch)| !batch.is_received);
             due.push(Transmission { serial, batches: missing.map(|(number, _)| number).collect(), is_stream: true });

@@ -136,12 +136,6 @@ impl Engine {
         self.status(id) == Some(Status::Alive) || self.is_reachable(id)
     }
 
-    /// Return whether a member supports a version of the protocol, and this node does, too.
-    pub(super) fn supports(&self, id: &NodeId, version: u8) -> bool {
-        self.config.rules.versions.1 >= version
-            && self.contacts.get(id).is_some_and(|contact| contact.versions.1 >= version)
-    }
-
     /// Return one member.
     pub fn member(&self, id: &NodeId) -> Option<Member> {
         let entry = self.table.get(id)?;

@@ -131,7 +131,7 @@ impl Engine {
         if !batches.iter().all(|batch| (batch.epoch, batch.lane) == (epoch, header.lane) && is_own(batch)) {
             return Err(Error::Decode("a batch must belong to the log of its data message"));
         }
-        if !self.has_logs() || self.bans.contains_key(origin) || !self.open_incoming(key) {
+        if self.bans.contains_key(origin) || !self.open_incoming(key) {
             return Ok(());
         }
         if let Some(Some(gap)) = self.incoming.change(&key, |log| log.apply_header(header, is_bulk, route, now)) {
@@ -202,9 +202,7 @@ impl Engine {
             Delivery::Message { payload, .. } if lane == Lane::Direct => {
                 Event::Message { origin, payload: payload.into_vec() }
             }
-            Delivery::Message { number, payload } => {
-                Event::Broadcast { origin, epoch, urgent, payload, number: Some(number) }
-            }
+            Delivery::Message { number, payload } => Event::Broadcast { origin, epoch, urgent, payload, number },
             Delivery::Gap { first, count } if lane.is_broadcast() => {
                 Event::BroadcastsLost { origin, epoch, urgent, first, count }
             }
@@ -281,7 +279,7 @@ impl Engine {
             .logs
             .get(&key)
             .is_none_or(|log| if is_gossip { log.announced < Some(batch.number) } else { log.lacks(batch.number) });
-        if !self.has_logs() || !is_member || origin == self.id || !is_news {
+        if !is_member || origin == self.id || !is_news {
             return Ok(());
         }
         if !self.signatures.verify(&batch.signed_body()) {
@@ -335,12 +333,10 @@ impl Engine {
     pub(super) fn handle_repair_request(&mut self, sender: &NodeId, request: &RepairRequest) {
         let Some(log) = self.incoming.logs.get(&(request.origin, request.epoch, request.lane)) else { return };
         let stored = log.stored_from(request.from).take(BATCHES_PER_REPAIR).filter(|batch| batch.lane.is_broadcast());
-        let takes_bursts = self.contacts.get(sender).is_some_and(|contact| self.shares_bulk_with(contact));
         let (mut batches, mut bursts) = (Vec::new(), Vec::<Batch>::new());
         for batch in stored {
             match batch.burst() {
                 None => batches.push(batch.signed_body()),
-                Some(_) if !takes_bursts => break,
                 Some(burst) if bursts.last().and_then(Batch::burst).is_some_and(|last| std::ptr::eq(last, burst)) => {}
                 Some(_) => bursts.push(batch.clone()),
             }
@@ -362,8 +358,7 @@ impl Engine {
         let (origin, epoch, lane) = *key;
         let members = self.peers.ids();
         let (before, from_there) = members.split_at(self.target_rng.below(members.len().max(1)).min(members.len()));
-        let can_help =
-            |id: &&NodeId| **id != origin && self.is_reachable(id) && !self.outgoing.earlier_members.contains(id);
+        let can_help = |id: &&NodeId| **id != origin && self.is_reachable(id);
         let Some(helper) = from_there.iter().chain(before).find(can_help).copied() else { return false };
         let Some(log) = self.incoming.logs.get_mut(key) else { return false };
         let from = log.next();

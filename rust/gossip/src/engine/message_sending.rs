@@ -11,7 +11,6 @@ use super::gossip::NO_LIMIT;
 use super::log_rounds::{ROUND_INTERVAL, collecting_time};
 use super::member_cursor::MemberCursor;
 use super::outgoing_log::OutgoingLog;
-use super::routes::ROUTE_VERSION;
 use super::timers::Timer;
 use super::{Engine, EngineConfig, Event};
 use crate::node_record::StreamPositions;
@@ -25,10 +24,6 @@ pub(super) const WRITABLE_BYTES: usize = LOG_BYTES / 4;
 const MEMBER_LOG_BYTES: usize = 1 << 20;
 /// Round-trip time that is assumed for a member without a measurement, in seconds.
 const DEFAULT_ROUND_TRIP: f64 = 0.02;
-/// Lowest version of the protocol with logs.
-pub(super) const LOG_VERSION: u8 = 2;
-/// Lowest version of the protocol with the beginnings and ends of streams, and the deadlines of requests.
-pub(super) const STREAM_VERSION: u8 = 3;
 /// Time for which the founder of a cluster keeps its broadcasts for members that have started before it, in seconds: after the founding,
 /// and at most after the first member has appeared.
 const FOUNDER_RETENTION: (f64, f64) = (30.0, 3.0);
@@ -43,38 +38,20 @@ impl Lane {
     }
 }
 
-/// Amount of broadcasts that a lane accepts now.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Room {
-    /// Size in bytes. A message is accepted if any room is left.
-    pub bytes: usize,
-    /// Number of messages. Limited only while a member of release 0.2 needs gossiped copies.
-    pub messages: usize,
-}
-
 #[derive(Debug, Clone, Default)]
 pub(super) struct OutgoingMessages {
     pub(super) logs: BTreeMap<LogKey, OutgoingLog>,
     /// Members that may have missed a message since the last flush.
     pub(super) missed: BTreeSet<NodeId>,
-    /// Members of the view whose version has no logs.
-    pub(super) earlier_members: BTreeSet<NodeId>,
     /// Members that have died since the join. A log of broadcasts that is opened later also keeps its batches for these members.
     pub(super) witnessed_deaths: BTreeSet<NodeId>,
     /// Whether the node has ever joined or founded a cluster.
     pub(super) has_joined: bool,
     /// Time until which a founder keeps its broadcasts for members that have started before it.
     pub(super) keeps_until: Option<Time>,
-    /// Broadcasts from before the join that earlier members could receive, with their urgency.
-    before_join: Vec<(bool, Vec<u8>)>,
 }
 
 impl Engine {
-    /// Return whether this node uses logs. Simulations of other protocols and of release 0.2 gossip their broadcasts.
-    pub(super) fn has_logs(&self) -> bool {
-        self.config.rules.versions.1 >= LOG_VERSION && !self.is_other_protocol()
-    }
-
     /// Return whether the members that the first join will reveal must still get all broadcasts.
     pub(super) fn awaits_join(&self) -> bool {
         self.seeds.is_joining && !self.outgoing.has_joined
@@ -94,67 +71,34 @@ impl Engine {
     }
 
     /// Return the positions after this node's last broadcasts, for the record of its departure. The flush has closed all batches.
-    pub(super) fn stream_ends(&self) -> Option<StreamPositions> {
+    pub(super) fn stream_ends(&self) -> StreamPositions {
         let end_of = |lane| self.outgoing.logs.get(&(lane, None)).map_or((0, 0), |log| (log.end(), log.next_message()));
-        (self.has_logs() && self.config.rules.versions.1 >= STREAM_VERSION)
-            .then(|| StreamPositions(Lane::BROADCASTS.map(end_of)))
+        StreamPositions(Lane::BROADCASTS.map(end_of))
     }
 
-    fn needs_gossiped_copies(&self) -> bool {
-        !self.has_logs() || !self.outgoing.earlier_members.is_empty()
-    }
-
-    /// Return the size of the largest broadcast that all members of the view can receive, in bytes.
-    pub fn max_broadcast(&self) -> usize {
-        if self.needs_gossiped_copies() { EngineConfig::MAX_GOSSIPED } else { EngineConfig::MAX_MESSAGE }
-    }
-
-    /// Return the amount of ordinary or urgent broadcasts that the node accepts now.
-    pub fn room(&self, urgent: bool) -> Room {
+    /// Return the room for ordinary or urgent broadcasts, in bytes. A broadcast is accepted if any room is left.
+    pub fn room(&self, urgent: bool) -> usize {
         let used = self.outgoing.logs.get(&(Lane::of_broadcast(urgent), None)).map_or(0, OutgoingLog::needed_bytes);
-        let free_slots = self.config.buffer_capacity.saturating_sub(self.buffer.len());
-        let messages = if self.needs_gossiped_copies() { free_slots } else { usize::MAX };
-        Room { bytes: LOG_BYTES.saturating_sub(used), messages }
+        LOG_BYTES.saturating_sub(used)
     }
 
     /// Take a broadcast. Fails if the payload is too long, the lane has no room, or the node is leaving.
     pub(super) fn broadcast(&mut self, urgent: bool, payload: &[u8]) -> Result<(), Error> {
-        Error::check_size("broadcast", payload.len(), self.max_broadcast())?;
+        Error::check_size("broadcast", payload.len(), EngineConfig::MAX_MESSAGE)?;
         if self.leaving.has_begun() {
             return Err(Error::Stopped);
         }
-        let room = self.room(urgent);
-        if room.bytes == 0 || room.messages == 0 {
+        if self.room(urgent) == 0 {
             self.await_room((Lane::of_broadcast(urgent), None));
             return Err(Error::Backlog);
         }
-        self.take_broadcast(urgent, payload);
+        self.append((Lane::of_broadcast(urgent), None), payload);
         Ok(())
-    }
-
-    /// Take a broadcast without checking the room. Its payload must not exceed [`EngineConfig::MAX_MESSAGE`].
-    pub(super) fn take_broadcast(&mut self, urgent: bool, payload: &[u8]) {
-        if self.needs_gossiped_copies() {
-            self.gossip_broadcast(urgent, payload);
-        } else if self.awaits_join()
-            && payload.len() <= EngineConfig::MAX_GOSSIPED
-            && self.outgoing.before_join.len() < self.config.buffer_capacity
-        {
-            self.outgoing.before_join.push((urgent, payload.to_vec()));
-        }
-        if self.has_logs() {
-            self.append((Lane::of_broadcast(urgent), None), payload);
-        }
     }
 
     /// Handle the end of a join: the view is complete, so broadcasts need no longer be kept for unknown members.
     pub(super) fn finish_join(&mut self) {
         self.outgoing.has_joined = true;
-        for (urgent, payload) in std::mem::take(&mut self.outgoing.before_join) {
-            if self.needs_gossiped_copies() {
-                self.gossip_broadcast(urgent, &payload);
-            }
-        }
         self.wake_broadcast_logs(self.clock.now);
     }
 
@@ -164,14 +108,11 @@ impl Engine {
         }
     }
 
-    /// Check that a message can be sent to one member. Fails for an unknown member, one of an earlier release, or a full log.
+    /// Check that a message can be sent to one member. Fails for an unknown member or a full log.
     pub(super) fn check_receiver(&mut self, lane: Lane, to: &NodeId, size: usize) -> Result<(), Error> {
         Error::check_size("message", size, EngineConfig::MAX_MESSAGE)?;
         if *to == self.id || !self.is_current_member(to) {
             return Err(Error::NoMember);
-        }
-        if !self.has_logs() || self.outgoing.earlier_members.contains(to) {
-            return Err(Error::EarlierRelease);
         }
         if self.has_room((lane, Some(*to))) {
             return Ok(());
@@ -182,8 +123,7 @@ impl Engine {
 
     pub(super) fn has_room(&self, key: LogKey) -> bool {
         if key.0.is_broadcast() {
-            let room = self.room(key.0 == Lane::Urgent);
-            return room.bytes >= WRITABLE_BYTES && room.messages > 0;
+            return self.room(key.0 == Lane::Urgent) >= WRITABLE_BYTES;
         }
         let used = self.outgoing.logs.get(&key).map_or(0, OutgoingLog::needed_bytes);
         let total =
@@ -226,19 +166,10 @@ impl Engine {
 
     /// Add, replace or retire the cursors of a member whose record or status has changed, or that was forgotten.
     pub(super) fn update_cursors(&mut self, id: &NodeId) {
-        let is_earlier = self.contacts.get(id).is_some_and(|contact| contact.versions.1 < LOG_VERSION);
-        if is_earlier && self.is_current_member(id) {
-            self.outgoing.earlier_members.insert(*id);
-            if self.awaits_join() && self.outgoing.logs.values().any(|log| log.next_message() > 0) {
-                self.outgoing.missed.insert(*id);
-            }
-        } else {
-            self.outgoing.earlier_members.remove(id);
-        }
         if let Some(until) = self.outgoing.keeps_until.as_mut().filter(|_| !self.peers.ids().is_empty()) {
             *until = (*until).min(self.clock.after(FOUNDER_RETENTION.1));
         }
-        if !self.is_current_member(id) || !self.supports(id, ROUTE_VERSION) {
+        if !self.is_current_member(id) {
             self.routes.forget(id);
         }
         if self.outgoing.logs.is_empty() {
@@ -255,12 +186,11 @@ impl Engine {
     fn update_cursor(&mut self, key: LogKey, id: &NodeId) {
         let (now, awaits_join) = (self.clock.now, self.awaits_join());
         let is_member = self.is_current_member(id) && self.verdicts.status(id) != Status::Dead;
-        let contact = self.contacts.get(id).filter(|contact| contact.versions.1 >= LOG_VERSION);
+        let contact = self.contacts.get(id);
         let round_trip = contact.and_then(|contact| self.round_trips.smoothed(contact.zone));
         let epoch = contact.map(|contact| contact.epoch);
         // An epoch grows with the wall clock. A skewed clock costs a member some broadcasts from before its start, or a gap.
         let is_older = self.keeps_broadcasts() && epoch.is_some_and(|epoch| epoch < self.identity.incarnation);
-        let takes_bulk = contact.is_some_and(|contact| self.shares_bulk_with(contact));
         // The sender of a message to one member is told of the death, and may have given the work to another member.
         let may_return = key.0.is_broadcast() && (self.is_current_member(id) || self.has_status(id, Status::Dead));
         let was_member = self.is_current_member(id) || self.outgoing.witnessed_deaths.contains(id);
@@ -283,7 +213,7 @@ impl Engine {
         if let Some(epoch) = epoch.filter(|_| needs_cursor && !log.cursors.contains_key(id)) {
             let gets_everything = key.0.is_broadcast() && (awaits_join || is_older);
             let start = if gets_everything { (0, 0) } else { (log.end(), log.next_message()) };
-            let mut cursor = MemberCursor::new(epoch, start, round_trip.unwrap_or(DEFAULT_ROUND_TRIP), takes_bulk, now);
+            let mut cursor = MemberCursor::new(epoch, start, round_trip.unwrap_or(DEFAULT_ROUND_TRIP), now);
             (cursor.is_dead, cursor.may_return) = (!is_member, may_return);
             if gets_everything {
                 unconfirmed = u64::from(cursor.advance(log.oldest()));

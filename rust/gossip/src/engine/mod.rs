@@ -33,7 +33,6 @@
 
 mod accusation;
 mod admission;
-mod application;
 mod ban;
 mod batch;
 mod budget;
@@ -57,6 +56,7 @@ mod join;
 mod join_diagnosis;
 mod leave;
 mod links;
+mod load_reports;
 mod local_knowledge;
 mod log_rounds;
 mod machine;
@@ -105,7 +105,6 @@ pub use input::{ClockReading, Command, Input};
 pub use machine::Engine;
 pub use membership::Member;
 pub use message_receiving::message_weight;
-pub use message_sending::Room;
 pub use output::{Counters, Event, JoinCause, LogRecord, MemberChange, OutgoingMessage, Output, StreamStart};
 pub use payload::{PackedPayloads, Payload};
 pub use requests::RequestFailure;

@@ -65,14 +65,14 @@ pub enum Event {
     Broadcast {
         /// Id of the member that created the broadcast.
         origin: NodeId,
-        /// Epoch of the origin's start. No numbered broadcast of an earlier start follows one of a later start.
+        /// Epoch of the origin's start. No broadcast of an earlier start follows one of a later start.
         epoch: u64,
         /// Whether the sender has marked the broadcast as urgent.
         urgent: bool,
         /// Payload.
         payload: Payload,
-        /// Number of the broadcast among those of its origin's process with the same urgency. None for an origin of release 0.2.
-        number: Option<u64>,
+        /// Number of the broadcast among those of its origin's process with the same urgency.
+        number: u64,
     },
     /// Broadcasts that will not arrive, in their place among the broadcasts of their origin.
     BroadcastsLost {
@@ -131,8 +131,8 @@ pub enum Event {
         id: u64,
         /// Payload.
         payload: Vec<u8>,
-        /// Time at which the sender stops waiting, by the caller's clock. None for a sender of release 0.3.
-        deadline: Option<Time>,
+        /// Time at which the sender stops waiting, by the caller's clock.
+        deadline: Time,
     },
     /// Reply to a request of this node.
     Reply {
@@ -231,7 +231,7 @@ pub enum JoinCause {
         /// Address from which the seed receives this node's datagrams, if it is known to receive them.
         source: Option<SocketAddr>,
     },
-    /// UDP works in both directions, but TCP does not. The join completes in datagrams, unless the seed is of release 0.4 or earlier.
+    /// UDP works in both directions, but TCP does not. The join completes in datagrams.
     Tcp,
     /// The cause that was reported before no longer shows, usually because the seed has stopped.
     Ended,

@@ -28,7 +28,7 @@ use super::join_diagnosis::{INQUIRY, NOTICE};
 use super::links::{OVERHEAD, RealOrSimulatedLinks};
 use super::routes::Route;
 use super::wire::{BATCH_KINDS, BULK_HEAD, DETOURED, Message};
-use super::{Engine, Event, OutgoingMessage, burst};
+use super::{Engine, EngineConfig, Event, OutgoingMessage, burst};
 use crate::envelope::PAIRWISE;
 use crate::links::SharedPacket;
 use crate::signed_body::SignedBody;
@@ -56,6 +56,7 @@ const RECORD_PROPAGATION: f64 = 10.0;
 const RECORD_EXPIRED: &str = "its record was issued too long ago, or its clock and the one here differ by hours";
 const BANNED: Error = Error::Decode("the node is banned");
 const VERSIONS_DIFFER: &str = "the peer supports none of this node's protocol versions";
+const RELEASE_TOO_OLD: &str = "it runs Palaver 0.6 or earlier, whose protocol is no longer supported";
 
 /// Protocol over which a packet is sent or was received.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -231,7 +232,7 @@ impl Engine {
         } else if let Some(reason) = admission.refusal(contact, self.cluster, self.clock.unix_seconds()) {
             (reason, NOT_ADMITTED)
         } else if low > own_high || high < own_low {
-            (VERSIONS_DIFFER, Error::Version)
+            (if high < EngineConfig::VERSIONS.0 { RELEASE_TOO_OLD } else { VERSIONS_DIFFER }, Error::Version)
         } else {
             return None;
         })
@@ -390,7 +391,6 @@ impl Engine {
             Message::Ack(ack) => {
                 self.handle_ack(&sender, &ack, transport)?;
                 self.confirm_seed_address(&sender);
-                self.record_ack_for_subscription(&sender, opened.header.epoch);
             }
             Message::PingRequest { nonce, subject } => self.handle_ping_request(&sender, nonce, &subject),
             Message::Nack { nonce } => self.probes.record_nack(nonce, &sender),

@@ -1,16 +1,15 @@
 //! Messages and requests to one member.
 //!
-//! A message of the request lane begins with its kind (1 byte: 0 request, 1 reply, 2 refusal, 3 timed request) and the id of the request (8
+//! A message of the request lane begins with its kind (1 byte: 1 reply, 2 refusal, 3 request) and the id of the request (8
 //! bytes). A request is bound to one process of its receiver, and is never repeated after a restart.
 //!
-//! A timed request continues with its deadline by the sender's wall clock, and its timeout (8 bytes each, milliseconds). Each transmission
+//! A request continues with its deadline by the sender's wall clock, and its timeout (8 bytes each, milliseconds). Each transmission
 //! of the lane has the time of the same clock, so the receiver knows how long a request has waited without comparing two clocks.
 
 use std::collections::BTreeMap;
 
 use super::batch::Lane;
 use super::message_receiving::StreamKey;
-use super::message_sending::STREAM_VERSION;
 use super::timers::{Alarm, Timer};
 use super::wire::{DataHeader, Message};
 use super::{Engine, Event};
@@ -19,14 +18,13 @@ use crate::{Error, NodeId, Status, Time};
 
 /// Size of the header of a request or reply, in bytes.
 const HEAD: usize = 9;
-/// Size of the deadline and timeout of a timed request, in bytes.
+/// Size of the deadline and timeout of a request, in bytes.
 const TIMES: usize = 16;
 /// Maximum size of all that precedes the payload in the request lane, in bytes.
 pub(super) const MAX_HEAD: usize = HEAD + TIMES;
-const REQUEST: u8 = 0;
 const REPLY: u8 = 1;
 const REFUSAL: u8 = 2;
-const TIMED_REQUEST: u8 = 3;
+const REQUEST: u8 = 3;
 /// Time after a stall of this process in which a packet may have waited in the socket during the stall, in seconds.
 const STALL_BACKLOG: f64 = 0.5;
 const MAX_PENDING: usize = 1 << 16;
@@ -88,13 +86,9 @@ impl Engine {
         }
         let epoch = self.contacts.get(&to).ok_or(Error::NoMember)?.epoch;
         self.requests.by_id.insert(id, PendingRequest { to, epoch, deadline: self.clock.after(timeout) });
-        if self.supports(&to, STREAM_VERSION) {
-            let millis = (timeout * 1e3).ceil() as u64;
-            let times = [self.clock.unix_millis.saturating_add(millis), millis].map(u64::to_le_bytes);
-            self.append_with_header(to, TIMED_REQUEST, id, &[times.as_flattened(), payload].concat());
-        } else {
-            self.append_with_header(to, REQUEST, id, payload);
-        }
+        let millis = (timeout * 1e3).ceil() as u64;
+        let times = [self.clock.unix_millis.saturating_add(millis), millis].map(u64::to_le_bytes);
+        self.append_with_header(to, REQUEST, id, &[times.as_flattened(), payload].concat());
         self.watch_requests();
         Ok(())
     }
@@ -110,8 +104,8 @@ impl Engine {
     }
 
     /// Return the message that carries batches to a member. That of the request lane has the time of sending.
-    pub(super) fn data_message<'a>(&self, to: &NodeId, header: DataHeader, batches: &'a [u8]) -> Message<'a> {
-        if header.lane == Lane::Request && self.supports(to, STREAM_VERSION) {
+    pub(super) fn data_message<'a>(&self, header: DataHeader, batches: &'a [u8]) -> Message<'a> {
+        if header.lane == Lane::Request {
             Message::TimedData { sent_at: self.clock.unix_millis, header, batches }
         } else {
             Message::Data { header, batches }
@@ -129,8 +123,8 @@ impl Engine {
         }
     }
 
-    /// Pass a timed request to the application, unless its sender has stopped waiting.
-    fn handle_timed_request(&mut self, key: &StreamKey, id: u64, message: &[u8]) {
+    /// Pass a request to the application, unless its sender has stopped waiting.
+    fn handle_request(&mut self, key: &StreamKey, id: u64, message: &[u8]) {
         let Some((times, payload)) = message.split_first_chunk::<TIMES>() else { return };
         let (deadline, timeout) = (read_u64(times, 0), read_u64(times, 8) as f64 / 1e3);
         let remaining_by =
@@ -138,7 +132,7 @@ impl Engine {
         let origin_clock = self.incoming.logs.get(key).and_then(|log| log.origin_clock);
         let remaining = origin_clock.map_or(timeout, remaining_by).min(timeout);
         if remaining > 0.0 {
-            let deadline = Some(self.clock.future_to_caller(self.clock.after(remaining)));
+            let deadline = self.clock.future_to_caller(self.clock.after(remaining));
             self.output.events.push(Event::Request { origin: key.0, id, payload: payload.to_vec(), deadline });
         }
     }
@@ -157,13 +151,12 @@ impl Engine {
     pub(super) fn handle_request_or_reply(&mut self, key: &StreamKey, message: &[u8]) {
         let Some((head, payload)) = message.split_first_chunk::<HEAD>() else { return };
         let (origin, id) = (key.0, read_u64(head, 1));
-        if head[0] == TIMED_REQUEST {
-            return self.handle_timed_request(key, id, payload);
+        if head[0] == REQUEST {
+            return self.handle_request(key, id, payload);
         }
         let payload = payload.to_vec();
         let is_awaited = self.requests.by_id.get(&id).is_some_and(|request| request.to == origin);
         let event = match head[0] {
-            REQUEST => return self.output.events.push(Event::Request { origin, id, payload, deadline: None }),
             REPLY if is_awaited => Event::Reply { origin, id, payload },
             REFUSAL if is_awaited => {
                 Event::RequestFailed { node: origin, id, failure: RequestFailure::Refused(payload) }

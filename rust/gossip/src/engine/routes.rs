@@ -20,8 +20,6 @@ use super::{Engine, Event};
 use crate::envelope::{HEAD, SENDER};
 use crate::{Error, NodeId, Time};
 
-/// Lowest version of the protocol with detours.
-pub(super) const ROUTE_VERSION: u8 = 4;
 /// Interval between the tests for one member, in seconds: while a log is stuck, and on a working detour or after a reported stall.
 const TEST_INTERVALS: (f64, f64) = (0.5, 2.0);
 /// Maximum number of members whose routes are tested in one second. A partition makes the logs to many members stuck at once.
@@ -108,7 +106,7 @@ impl Engine {
     /// Forward a packet from one member to another.
     pub(super) fn relay(&mut self, sender: &NodeId, packet: &[u8], transport: Transport) -> Result<(), Error> {
         let to = NodeId::try_from(packet.get(SENDER).ok_or(Error::Decode("a relayed packet must have a header"))?)?;
-        if self.is_current_member(sender) && self.is_current_member(&to) && self.supports(&to, ROUTE_VERSION) {
+        if self.is_current_member(sender) && self.is_current_member(&to) {
             let mut packet = packet.to_vec();
             packet[SENDER].copy_from_slice(sender.as_bytes());
             let transport = if transport == Transport::Udp { Transport::Udp } else { Transport::Bulk };
@@ -155,16 +153,11 @@ impl Engine {
         }
     }
 
-    /// Return the routes that a probe of a member would try, as far as the members' releases know detours.
+    /// Return the routes that a probe of a member would try.
     pub(super) fn candidate_routes(&mut self, to: &NodeId) -> Vec<Route> {
-        if !self.supports(to, ROUTE_VERSION) {
-            return Vec::new();
-        }
         let members = self.peers.ids();
         let (before, from_there) = members.split_at(self.target_rng.below(members.len().max(1)));
-        let can_relay = |id: &&NodeId| {
-            *id != to && self.is_reachable(id) && self.supports(id, ROUTE_VERSION) && !self.has_stuck_log(id)
-        };
+        let can_relay = |id: &&NodeId| *id != to && self.is_reachable(id) && !self.has_stuck_log(id);
         let relays = from_there.iter().chain(before).filter(can_relay).take(self.config.indirect_probes);
         [Route::Direct, Route::Tcp].into_iter().chain(relays.copied().map(Route::Relay)).collect()
     }

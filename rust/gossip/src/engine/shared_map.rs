@@ -20,8 +20,6 @@ use crate::map_entry::MapBatch;
 use crate::map_replica::MergeOutcome;
 use crate::{Error, MapHandle, MapReplica, MapTime, NodeId, Time};
 
-/// First version of the protocol that has the shared map.
-const MAP_VERSION: u8 = 4;
 /// Interval between comparisons with a random holder, in seconds.
 const ROUND_INTERVAL: f64 = 2.0;
 /// Interval between rounds while the replica loads or a flush waits, in seconds.
@@ -38,6 +36,7 @@ const PAUSE_PER_WRITER: f64 = 0.25;
 const MAX_PUSH: (usize, usize) = (256 << 10, 8 << 20);
 /// Size of the entries up to which a push is a datagram, in bytes.
 const DATAGRAM_PUSH: usize = 1_000;
+const MAP_TOO_OLD: &str = "it holds the shared map of Palaver 0.7, whose entries are no longer accepted";
 
 /// Knowledge of one start of another member.
 #[derive(Debug, Clone, Default)]
@@ -45,8 +44,6 @@ const DATAGRAM_PUSH: usize = 1_000;
 pub(super) struct MapPeer {
     epoch: u64,
     pub(super) is_holder: bool,
-    /// Whether the member runs release 0.8 or later.
-    pub(super) reads_ages: bool,
     pub(super) is_founder: bool,
     pub(super) is_leaving: bool,
     /// Whether this node has asked the member to confirm the whole map: see [`super::map_handover`].
@@ -148,7 +145,7 @@ impl Engine {
     /// Iterate over the living members that have not said whether they are holders.
     pub(super) fn possible_holders(&self) -> impl Iterator<Item = NodeId> {
         let members = self.peers.ids().iter().copied();
-        members.filter(|id| self.map_peer(id).is_none() && self.supports(id, MAP_VERSION) && self.is_awaited(id))
+        members.filter(|id| self.map_peer(id).is_none() && self.is_awaited(id))
     }
 
     pub(super) fn schedule_map_round(&mut self, seconds: f64) {
@@ -164,7 +161,6 @@ impl Engine {
             return;
         }
         self.replica().age_deletions(now.since(self.map.last_round));
-        self.limit_map_write_time();
         self.map.last_round = now;
         self.map.peers.retain(|id, _| self.peers.ids().binary_search(id).is_ok());
         for (id, question) in take(&mut self.map.unanswered) {
@@ -187,14 +183,6 @@ impl Engine {
         self.schedule_map_round(if self.map.loading_since.is_some() { RETRY_INTERVAL } else { ROUND_INTERVAL });
     }
 
-    /// Refuse writes with a clock that is far ahead of the holders of release 0.7, which would adopt the timestamp for all their keys.
-    fn limit_map_write_time(&self) {
-        let earlier = self.holders().filter(|(id, peer)| !peer.reads_ages && self.is_awaited(id));
-        let latest = earlier.filter_map(|(id, _)| Some(self.contacts.get(&id)?.issued_at)).max();
-        self.replica().max_write_time =
-            latest.map_or(u64::MAX, |millis| (millis as f64 * 1e3 + self.config.record_age * 1e6) as u64);
-    }
-
     /// End the loading once the replica has a copy, or no living member can have one.
     fn check_map_loaded(&mut self) {
         let Some(since) = self.map.loading_since else { return };
@@ -207,7 +195,6 @@ impl Engine {
         };
         if is_loaded {
             self.map.loading_since = None;
-            self.limit_map_write_time();
             self.replica().finish_loading(self.map.has_met_source && !self.map.has_copy);
             for id in self.living_holders() {
                 self.send_map(&id, &MapMessage::Receipt, Transport::Udp); // a flush waits for a holder that is loading
@@ -319,7 +306,7 @@ impl Engine {
             pushes: self.map.pushes + u64::from(peer.is_some_and(|peer| peer.is_heir)),
             received: received.unwrap_or(0),
         };
-        let payload = message.encode(header, peer.is_some_and(|peer| peer.reads_ages));
+        let payload = message.encode(header);
         let room = self.config.packet_bytes - 2 * OVERHEAD; // a relayed packet is wrapped in another
         if transport != Transport::Udp || payload.len() <= room {
             return self.send_map_payload(route, to, &payload, transport, received.is_none());
@@ -343,7 +330,7 @@ impl Engine {
         transport: Transport,
         route: Route,
     ) -> Result<(), Error> {
-        let (header, message) = match payload {
+        let (header, mut message) = match payload {
             [FRAGMENT, fragment @ ..] => match self.map.reassembly.add(*sender, fragment)? {
                 Some(message) => MapMessage::decode(&message)?,
                 None => return Ok(()),
@@ -355,6 +342,11 @@ impl Engine {
             return Ok(());
         }
         if self.map.replica.is_some() {
+            if !header.reads_ages && message != MapMessage::Closed {
+                // Such a holder would adopt a timestamp from the future for all its keys.
+                self.report_refusal(*sender, MAP_TOO_OLD);
+                message = MapMessage::Closed;
+            }
             self.record_map_header(sender, epoch, (message != MapMessage::Closed).then_some(header));
             if !matches!(message, MapMessage::Push(_)) {
                 self.map.peers.entry(*sender).and_modify(|peer| peer.route = route);
@@ -365,7 +357,7 @@ impl Engine {
             self.replace_lost_heirs();
             self.complete_flushes();
         } else if message == MapMessage::Compare {
-            let payload = MapMessage::Closed.encode(MapHeader::default(), false);
+            let payload = MapMessage::Closed.encode(MapHeader::default());
             self.send_map_payload(route, sender, &payload, transport, false);
         }
         Ok(())
@@ -379,7 +371,7 @@ impl Engine {
             *peer = MapPeer { epoch, ..MapPeer::default() };
         }
         let Some(header) = header else { return };
-        (peer.is_holder, peer.reads_ages) = (true, header.reads_ages);
+        peer.is_holder = true;
         peer.is_founder |= header.is_founder;
         peer.is_leaving |= header.is_leaving;
         self.map.handover.has_known_holder = true;

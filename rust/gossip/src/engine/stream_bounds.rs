@@ -9,7 +9,6 @@
 use super::batch::Lane;
 use super::incoming_log::IncomingLog;
 use super::message_receiving::{IncomingMessages, StreamKey};
-use super::message_sending::STREAM_VERSION;
 use super::{Engine, StreamStart};
 use crate::{NodeId, Status, Time};
 
@@ -74,7 +73,7 @@ impl Engine {
             return false;
         }
         let mut log = IncomingLog::new(self.clock.now);
-        if lane.is_broadcast() && self.subscription.is_complete() && self.supports(&origin, STREAM_VERSION) {
+        if lane.is_broadcast() && self.subscription.is_complete() {
             log.apply_start((0, 0));
         }
         let earlier = self.incoming.keys_of(&origin, lane);
@@ -117,7 +116,7 @@ impl Engine {
         let Some(contact) = self.contacts.get(origin) else { return };
         let (epoch, ends, is_member) = (contact.epoch, contact.stream_ends, self.is_current_member(origin));
         let end_of = |lane: Lane| ends.and_then(|ends| ends.0.get(lane as usize).copied());
-        if self.subscription.is_complete() && self.supports(origin, STREAM_VERSION) {
+        if self.subscription.is_complete() {
             for lane in Lane::BROADCASTS {
                 if is_member || end_of(lane).is_some_and(|end| end.1 > 0) {
                     self.open_incoming((*origin, epoch, lane));

@@ -6,9 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::batch::Lane;
-use super::message_sending::{LOG_VERSION, STREAM_VERSION};
 use super::packets::Transport;
-use super::probe::NO_PROBE;
 use super::timers::{Alarm, Timer};
 use super::wire::Message;
 use super::{Engine, Event};
@@ -78,11 +76,9 @@ impl Engine {
         self.wake_subscription(self.clock.now);
     }
 
-    /// Return whether the current start of a member has not answered. Members of release 0.2 gossip their broadcasts, and are not asked.
+    /// Return whether the current start of a member has not answered.
     fn owes_answer(&self, id: &NodeId) -> bool {
-        self.contacts.get(id).is_some_and(|contact| {
-            contact.versions.1 >= LOG_VERSION && self.subscription.answered.get(id) != Some(&contact.epoch)
-        })
+        self.contacts.get(id).is_some_and(|contact| self.subscription.answered.get(id) != Some(&contact.epoch))
     }
 
     fn wake_subscription(&mut self, at: Time) {
@@ -104,11 +100,7 @@ impl Engine {
             due.push(*id);
         }
         for id in due {
-            if self.supports(&id, STREAM_VERSION) {
-                self.send_as(&id, &Message::StartsRequest, Transport::Udp, true);
-            } else {
-                self.ping_with_own_record(&id, NO_PROBE, Transport::Udp);
-            }
+            self.send_as(&id, &Message::StartsRequest, Transport::Udp, true);
         }
         if let Some(at) = self.subscription.unanswered.values().map(|(at, _)| *at).min() {
             self.wake_subscription(at.max(now.after(ROUND_PAUSE)));
@@ -160,13 +152,6 @@ impl Engine {
             }
         }
         self.ingest(records)
-    }
-
-    /// Count the ack of a ping as the answer of a member of release 0.3, which sends to all members that it knows.
-    pub(super) fn record_ack_for_subscription(&mut self, sender: &NodeId, epoch: u64) {
-        if !self.supports(sender, STREAM_VERSION) {
-            self.record_answer(sender, epoch);
-        }
     }
 
     /// Record that a start of a member has answered. Return whether that answer was awaited.

@@ -106,7 +106,7 @@ impl Engine {
         let is_equal = root == self.table.cached_root();
         if let Some(round) = self.syncs.current.as_mut().filter(|round| round.peer == *peer) {
             round.heard_at = Some(self.clock.now);
-            // A seed of release 0.4 sends no pages, but gossip may have brought all of its records.
+            // Gossip may have brought all of the peer's records before the pages.
             if is_equal && round.page.is_some() {
                 round.page = Some(PagePosition::END);
                 self.complete_join();

@@ -11,9 +11,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use super::Engine;
-use super::message_sending::STREAM_VERSION;
 use super::packets::Transport;
-use super::routes::{ROUTE_VERSION, Route};
+use super::routes::Route;
 use super::timers::{Alarm, ROUNDING, Timer};
 use super::wire::Message;
 use crate::node_record::TagsField;
@@ -259,7 +258,7 @@ impl Engine {
             (fetch.attempts, fetch.next_request) = (attempts + 1, retry_at);
             if let Some(&hash) = fetch.hashes.back() {
                 let source = other.unwrap_or(subject);
-                let tries_tcp = attempts % TCP_PERIOD == TCP_PERIOD - 1 && self.supports(&source, ROUTE_VERSION);
+                let tries_tcp = attempts % TCP_PERIOD == TCP_PERIOD - 1;
                 self.send_by(
                     if tries_tcp { Route::Tcp } else { Route::Direct },
                     &source,
@@ -285,7 +284,7 @@ impl Engine {
         let Some(tags) = tags else { return };
         let transport = if tags.0.len() <= MAX_DATAGRAM {
             Transport::Udp
-        } else if is_own && is_changing && self.supports(sender, STREAM_VERSION) {
+        } else if is_own && is_changing {
             Transport::Bulk // the connection stays open for the next value
         } else {
             Transport::Tcp

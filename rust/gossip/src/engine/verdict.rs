@@ -19,9 +19,6 @@ const RECHECKS: u8 = 2;
 /// Time after which an unreachable member without a certificate is shown as dead if newcomers have replaced it, in seconds.
 const REPLACED_HOLD: f64 = 15.0;
 
-/// First protocol version whose members remove locally dead members.
-const VERDICTS_VERSION: u8 = 2;
-
 /// Local verdicts by member.
 #[derive(Debug, Clone)]
 pub(super) struct Verdicts {
@@ -105,15 +102,5 @@ impl Engine {
         for id in due {
             self.set_verdict(&id, Status::Dead);
         }
-    }
-
-    /// Return the locally dead members that may be removed once their records have expired. There are none while another member runs an
-    /// earlier protocol version: that member would keep them, and its root would differ for ever.
-    pub(super) fn removable_unproven(&self) -> Vec<NodeId> {
-        let dead: Vec<NodeId> = self.unproven(Status::Dead).collect();
-        let mut others =
-            self.peers.ids().iter().chain([&self.id]).filter(|id| self.verdicts.status(id) != Status::Dead);
-        let removes = |id: &NodeId| self.contact_of(id).is_some_and(|contact| contact.versions.1 >= VERDICTS_VERSION);
-        if dead.is_empty() || others.all(removes) { dead } else { Vec::new() }
     }
 }

@@ -8,7 +8,7 @@
 //! | the records of dead members look expired | a member is removed only if its record has also expired by the clock before the jump |
 //! | an earlier process of this key has a higher epoch | a node that knows no member yet continues above that epoch |
 //!
-//! Some acks carry the sender's time, which is compared but never adopted. Releases up to 0.7 skip that record.
+//! Some acks carry the sender's time, which is compared but never adopted.
 
 use super::contact::VerifiedNodeRecord;
 use super::links::RealOrSimulatedLinks;

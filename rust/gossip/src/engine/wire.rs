@@ -152,7 +152,7 @@ pub(super) struct Acknowledgement {
     pub(super) next: u64,
     /// Highest serial number of a received data message.
     pub(super) echo: u64,
-    /// Serial number of the latest bulk message, or 0. An origin of release 0.3 sends none, and could not parse this field.
+    /// Serial number of the latest bulk message, or 0.
     pub(super) bulk_echo: u64,
     /// Whether the application has no room for more messages.
     pub(super) is_full: bool,

@@ -150,7 +150,7 @@ fn moment() -> ClockReading {
 fn engine(node: u8) -> Engine {
     let administrators = [*KeyManager::from_seed(&[8; 32]).public_key().as_bytes()].into_iter().collect();
     let mut config = EngineConfig::new("fuzz", AdmissionPolicy::Open { administrators });
-    (config.max_members, config.cache_capacity) = (50, 100);
+    config.max_members = 50;
     let identity = Identity {
         keys: KeyManager::from_seed(&[node; 32]),
         name: String::new(),

@@ -24,7 +24,7 @@ fn clock(seconds: f64) -> ClockReading {
 
 fn engine(node: u8) -> Engine {
     let mut config = EngineConfig::new("fuzz", AdmissionPolicy::open());
-    (config.max_members, config.max_links, config.buffer_capacity, config.cache_capacity) = (20, 20, 100, 100);
+    (config.max_members, config.max_links, config.buffer_capacity) = (20, 20, 100);
     (config.rules.check_signatures, config.subscribes) = (false, true);
     let identity = Identity {
         keys: keys(node),

@@ -27,7 +27,7 @@ fn engine(node: u8, check_signatures: bool) -> Engine {
     let administrators = [*keys(8).public_key().as_bytes()].into_iter().collect();
     let mut config = EngineConfig::new("fuzz", AdmissionPolicy::Open { administrators });
     (config.max_members, config.max_links) = (20, 20);
-    (config.buffer_capacity, config.cache_capacity) = (100, 100);
+    config.buffer_capacity = 100;
     config.rules = SafetyRuleSwitches { check_signatures, ..SafetyRuleSwitches::default() };
     let identity = Identity {
         keys: keys(node),

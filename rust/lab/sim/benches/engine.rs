@@ -44,7 +44,6 @@ fn tell(name: &str, members: usize, unit: &str, value: f64) {
 /// Create a cluster with simulated encryption.
 fn world(nodes: usize) -> World {
     let mut config = EngineConfig::new("bench", AdmissionPolicy::open());
-    config.cache_capacity = 1 << 8;
     config.rules.encryption = PacketEncryption::Simulated;
     config.rules.replay_window = false; // one packet is delivered many times
     let mut world = World::new(config, LinkQuality::default(), nodes, 1, 7);
@@ -222,7 +221,6 @@ fn idle_bytes(nodes: usize) {
 /// are the first between two nodes, as in any cluster that has run for less than n seconds, so key exchanges are included.
 fn idle_cpu(nodes: usize) {
     let mut config = EngineConfig::new("bench", AdmissionPolicy::open());
-    config.cache_capacity = 1 << 8;
     config.rules.signature_cache = Some(SharedSignatureCache::default());
     let mut world = World::new(config, LinkQuality::default(), nodes, 1, 7);
     world.recording = Some(Recording::of(0));

@@ -24,7 +24,7 @@ impl Coverage {
     /// Record a numbered broadcast or a gap. Return an error if it does not continue the numbers, or has a wrong payload.
     pub fn record(&mut self, event: &Event) -> Result<(), String> {
         let next = match *event {
-            Event::Broadcast { number: Some(number), ref payload, .. } => {
+            Event::Broadcast { number, ref payload, .. } => {
                 if *payload != Self::payload(number, payload.len()) {
                     return Err(format!("broadcast {number} has the payload of another"));
                 }

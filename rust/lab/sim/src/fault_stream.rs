@@ -1,7 +1,7 @@
 //! Urgent broadcasts that one process sends throughout the faults, and whose numbers every member must cover.
 
 use palaver_gossip::Status;
-use palaver_gossip::engine::{Command, Event};
+use palaver_gossip::engine::{Command, EngineConfig, Event};
 
 use crate::coverage::Coverage;
 use crate::world::{NodeEvent, World};
@@ -41,8 +41,7 @@ impl FaultStream {
             self.is_owed_all = world.nodes.iter().map(|node| is_member(node.id) && node.starts == 1).collect();
         }
         let is_largest = self.sent % LARGEST_EVERY == LARGEST_EVERY - 2;
-        let size = if is_largest { usize::MAX } else { SIZES[self.sent as usize % SIZES.len()] };
-        let size = size.min(engine.max_broadcast());
+        let size = if is_largest { EngineConfig::MAX_MESSAGE } else { SIZES[self.sent as usize % SIZES.len()] };
         let payloads = vec![Coverage::payload(self.sent, size).into()];
         world.command(self.origin, Command::TakeBroadcasts { urgent: true, payloads }, &mut |_| {});
         self.sent += 1;

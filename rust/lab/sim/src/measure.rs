@@ -1,13 +1,13 @@
 //! Measurements of a running scenario.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use palaver_gossip::engine::{Counters, Engine, Event, MemberChange};
 use palaver_gossip::{NodeId, Status};
 
 use crate::scenario::Scenario;
 use crate::sim_node::SimNode;
-use crate::timeline::{RUMOUR, Timeline};
+use crate::timeline::Timeline;
 use crate::world::{NodeEvent, World};
 
 /// Bytes that IP and UDP headers add to each datagram.
@@ -49,7 +49,7 @@ pub struct Report {
     /// - `out_for_good`: time after which every affected node stayed unreachable until the end of the run.
     /// - `one_view`: time since the last fault until all views are equal and every running node is alive in all of them, for the rest of
     ///   the run.
-    /// - `rumour_99`, `rumour_all`: time from the start of a broadcast until 99 % or all of the nodes have received it.
+    /// - `rumour_99`, `rumour_all`: time from a change of a node's record until 99 % or all of the nodes have reported it.
     /// - `bytes_per_node`: bytes sent per second, headers included.
     /// - `false_unreachable`, `false_dead`: number of times that any node wrongly declared a healthy node so. With the suffix `_healthy`,
     ///   only healthy observers count.
@@ -92,8 +92,10 @@ pub(crate) struct Measure {
     enough: [usize; 2],
     out_since: Option<f64>,
     knowing: f64,
-    rumour: Option<f64>,
-    heard: usize,
+    /// Start time and origin of the latest rumour.
+    rumour: Option<(f64, NodeId)>,
+    /// Nodes that know the rumour.
+    heard: HashSet<usize>,
     one_view: Option<f64>,
     /// Whether a node's status has changed in any view since the last call of `compare_views`.
     moved: bool,
@@ -130,32 +132,34 @@ impl Measure {
         self.fault.get_or_insert(at);
     }
 
-    /// Record the start of a broadcast.
-    pub(crate) fn rumour(&mut self, at: f64) {
-        self.rumour = Some(at);
-        self.heard = 1;
+    /// Record the start of a rumour at a node.
+    pub(crate) fn rumour(&mut self, at: f64, node: usize, id: NodeId) {
+        self.rumour = Some((at, id));
+        self.heard = HashSet::from([node]);
     }
 
-    pub(crate) fn record_event(&mut self, node_event: &NodeEvent<'_>) {
-        match node_event.event {
-            Event::View(changes) => {
-                for change in changes {
-                    self.changed(node_event.at, node_event.node, change);
-                }
+    pub(crate) fn record_event(&mut self, NodeEvent { at, node, event }: &NodeEvent<'_>) {
+        let Event::View(changes) = event else { return };
+        for change in changes {
+            self.changed(*at, *node, change);
+            if let Some((start, origin)) = self.rumour
+                && (change.node, change.before) == (origin, change.after)
+                && self.heard.insert(*node)
+            {
+                self.record_spread(at - start);
             }
-            Event::Broadcast { payload, .. } if payload == RUMOUR => {
-                self.heard += 1;
-                let nodes = self.affected.len();
-                let since = node_event.at - self.rumour.unwrap_or(node_event.at);
-                self.spread.push((since, self.heard as f64 / nodes as f64));
-                if self.heard == (nodes * 99).div_ceil(100) {
-                    self.measures.insert("rumour_99", since);
-                }
-                if self.heard == nodes {
-                    self.measures.insert("rumour_all", since);
-                }
-            }
-            _ => {}
+        }
+    }
+
+    /// Record that one more node knows the rumour, `since` seconds after its start.
+    fn record_spread(&mut self, since: f64) {
+        let (heard, nodes) = (self.heard.len(), self.affected.len());
+        self.spread.push((since, heard as f64 / nodes as f64));
+        if heard == (nodes * 99).div_ceil(100) {
+            self.measures.insert("rumour_99", since);
+        }
+        if heard == nodes {
+            self.measures.insert("rumour_all", since);
         }
     }
 

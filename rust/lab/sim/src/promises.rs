@@ -4,8 +4,7 @@
 //! 2. Incarnations never decrease, neither in a view nor across a restart.
 //! 3. Soon after the faults have ended, exactly the running and reachable nodes are alive in every view.
 //! 4. The application receives a broadcast at most once. All nodes receive one that is sent after the faults; nodes that stay connected
-//!    also receive one sent during them. The broadcasts and gaps of an origin cover its numbers once and in order, also if it crashes, and
-//!    beside a member of release 0.2.
+//!    also receive one sent during them. The broadcasts and gaps of an origin cover its numbers once and in order, also if it crashes.
 //! 5. A banned node stays out across partitions and restarts, as long as any node is left that has received the ban.
 //! 6. Replaying a node's log restores its view.
 
@@ -50,8 +49,6 @@ struct Observations {
     left: Vec<usize>,
     fault_broadcast: FaultBroadcast,
     stream: FaultStream,
-    /// Node with the protocol version of release 0.2.
-    earlier_member: Option<usize>,
 }
 
 /// Run random faults from a seed, and return an error on the first broken guarantee. `break_rules` can disable rules of all nodes.
@@ -82,7 +79,6 @@ fn history(seed: u64, faults: Option<&[Fault]>, break_rules: impl Fn(&mut Safety
         recipients: vec![0; nodes],
         fault_broadcast: FaultBroadcast::new(FAULTS * Rng::new(seed ^ 0x414D_4944).unit(), nodes),
         stream: FaultStream::new(1, nodes),
-        earlier_member: (seed % 4 == 2).then_some(nodes - 1),
         ..Observations::default()
     };
     let fail = |what: String| format!("seed {seed}, {nodes} nodes, {zones} zones: {what}; faults {faults:?}");
@@ -134,12 +130,8 @@ fn history(seed: u64, faults: Option<&[Fault]>, break_rules: impl Fn(&mut Safety
 }
 
 fn start(world: &mut World, node: usize, watch: &mut Observations) -> Result<(), String> {
-    let (id, versions) = (world.nodes[node].id, world.config.rules.versions);
-    if watch.earlier_member == Some(node) {
-        world.config.rules.versions = (1, 1);
-    }
+    let id = world.nodes[node].id;
     world.start(node).map_err(|error| error.to_string())?;
-    world.config.rules.versions = versions;
     let incarnation = world.nodes[node].engine.as_ref().map_or(0, Engine::incarnation);
     if let Some(last) = watch.last_incarnations.insert(id, incarnation)
         && last >= incarnation
@@ -284,8 +276,7 @@ impl Observations {
             taking_part.iter().filter_map(|node| Some(world.nodes[*node].engine.as_ref()?.root())).collect();
         roots.dedup();
         self.fault_broadcast.check()?;
-        let with_logs: Vec<usize> = taking_part.into_iter().filter(|node| Some(*node) != self.earlier_member).collect();
-        self.stream.check(&with_logs)?;
+        self.stream.check(&taking_part)?;
         if roots.len() > 1 { Err(format!("{} different views", roots.len())) } else { Ok(()) }
     }
 }

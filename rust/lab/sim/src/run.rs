@@ -4,7 +4,7 @@ use palaver_gossip::Error;
 use palaver_gossip::engine::{AdmissionPolicy, DetectionProtocol, EngineConfig, PacketEncryption};
 
 use crate::measure::{Measure, Report, Sample};
-use crate::scenario::{Fault, Rival, Scenario, Start};
+use crate::scenario::{Rival, Scenario, Start};
 use crate::timeline::{Action, Part, Timeline};
 use crate::world::World;
 
@@ -25,7 +25,6 @@ const LOOK: f64 = 0.1;
 /// Return the configuration of simulated nodes.
 pub fn configuration(rival: Option<Rival>, real_cryptography: bool) -> EngineConfig {
     let mut config = EngineConfig::new("simulation", AdmissionPolicy::open());
-    config.cache_capacity = 1 << 8; // the default size would take 2 GB for a thousand nodes
     config.max_links = 1 << 14;
     config.rules.encryption = if real_cryptography { PacketEncryption::Pairwise } else { PacketEncryption::Simulated };
     if let Some(rival) = rival {
@@ -52,10 +51,7 @@ pub fn run(
     options: Options,
     progress: &mut dyn FnMut(f64) -> bool,
 ) -> Result<Report, Error> {
-    let mut config = configuration(options.rival, options.real_cryptography);
-    if scenario.faults.iter().any(|fault| matches!(fault, Fault::Rumour { .. })) {
-        config.rules.versions = (1, 1); // a rumour measures gossip, and only version 1 gossips its broadcasts
-    }
+    let config = configuration(options.rival, options.real_cryptography);
     let mut world = World::new(config, scenario.quality, scenario.nodes, scenario.zones, seed);
     let timeline = Timeline::draw(&scenario.faults, scenario.nodes, scenario.quality, &mut world.rng);
     let (mut steps, mut seeds) = (Vec::new(), 3);
@@ -117,7 +113,7 @@ fn act(world: &mut World, action: Action, seeds: usize, measure: &mut Measure) -
         Action::Crash(_) | Action::Links { .. } | Action::Chaos { part: Part::Drop(_), .. } => {
             measure.fault(world.now())
         }
-        Action::Rumour(_) => measure.rumour(world.now()),
+        Action::Rumour(node) => measure.rumour(world.now(), node, world.nodes[node].id),
         _ => {}
     }
     action.apply(world, seeds, &mut |node_event| measure.record_event(node_event))

@@ -269,7 +269,7 @@ pub enum Fault {
     },
     /// Nodes leave the cluster.
     Leave { at: f64, nodes: Share },
-    /// One node sends a broadcast.
+    /// One node changes its name, which gossip spreads.
     Rumour { at: f64 },
 }
 

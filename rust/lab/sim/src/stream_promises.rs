@@ -64,7 +64,7 @@ impl Ledger {
         }
         let reader = &mut self.processes[index];
         let (stream, numbers) = match *event {
-            Event::Broadcast { origin, epoch, urgent, number: Some(number), ref payload } => {
+            Event::Broadcast { origin, epoch, urgent, number, ref payload } => {
                 if reader.latest_epochs.insert((origin, urgent), epoch) > Some(epoch) {
                     return Err(format!(
                         "broadcast {number} of an earlier start of {origin} has followed a later start"
@@ -228,7 +228,7 @@ impl History {
         for _ in 0..count {
             let Some(engine) = self.world.nodes[node].running_engine() else { return };
             let sender = &mut self.ledger.processes[self.ledger.latest[&node]];
-            if sender.is_leaving || engine.room(urgent).bytes == 0 {
+            if sender.is_leaving || engine.room(urgent) == 0 {
                 return;
             }
             let number = &mut sender.sent[usize::from(urgent)];

@@ -78,16 +78,15 @@ impl Action {
             Self::Clock { node, by } => world.nodes[node].clock_error += by,
             Self::Leave(node) => world.command(node, Command::Leave, watch),
             Self::Rumour(node) => {
-                let payload = RUMOUR.to_vec();
-                world.command(node, Command::Broadcast { urgent: false, payload }, watch);
+                if let Some(own) = world.nodes[node].engine.as_ref().and_then(|engine| engine.member(&engine.id())) {
+                    let name = format!("rumour {:.3}", world.now());
+                    world.command(node, Command::SetMetadata { name, metadata: own.metadata }, watch);
+                }
             }
         }
         Ok(())
     }
 }
-
-/// Payload of the broadcast that measures dissemination.
-pub(crate) const RUMOUR: &[u8] = b"rumour";
 
 /// Actions in the order of their time, the affected nodes, and the time of the last action.
 #[derive(Debug, Clone, Default)]

@@ -26,7 +26,6 @@ hold! {
     #[test] fn a_member_cannot_raise_the_incarnation_of_another_member;
     #[test] fn false_gossip_from_a_member_cannot_revive_a_dead_member;
     #[test] fn nodes_find_a_seed_node_that_starts_after_them;
-    #[test] fn a_gossiped_broadcast_is_delivered_to_each_application_once;
     #[test] fn packets_from_non_members_change_no_membership_view_and_are_not_amplified;
     #[test] fn a_cluster_with_an_allowlist_rejects_an_unlisted_node;
 }

@@ -1,7 +1,7 @@
-//! Tests that every accepted broadcast or ban reaches all members that stay connected. A node that cannot accept one returns an error.
+//! Tests that every accepted broadcast or ban reaches all members that stay connected.
 
-use palaver_gossip::engine::{AdmissionPolicy, Ban, ClockReading, Command, EngineConfig, Event, Input, Output};
-use palaver_gossip::{ClusterTag, Error, KeyManager, Status, Time};
+use palaver_gossip::engine::{AdmissionPolicy, Ban, Command, EngineConfig, Event};
+use palaver_gossip::{ClusterTag, KeyManager, Status};
 use palaver_sim::promises::check;
 use palaver_sim::{LinkQuality, World, configuration};
 
@@ -61,22 +61,4 @@ fn a_ban_issued_right_before_a_node_leaves_reaches_all_remaining_members() {
             assert_eq!(status, Some(Status::Banned), "seed {seed}");
         }
     }
-}
-
-#[test]
-fn a_gossiped_broadcast_is_rejected_if_it_would_evict_an_accepted_one_from_the_queue() {
-    let mut config = configuration(None, false);
-    config.rules.versions = (1, 1);
-    config.buffer_capacity = 3;
-    let world = World::new(config, LinkQuality::default(), 1, 1, 1);
-    let moment = ClockReading { now: Time::new(1.0).unwrap(), unix_millis: palaver_sim::EPOCH_MILLIS };
-    let mut engine = world.engine(0, moment).unwrap();
-    let mut tell = |payload: u8| {
-        let command = Command::Broadcast { urgent: false, payload: vec![payload] };
-        engine.handle(Input::Command(command), moment, &mut Output::default())
-    };
-    for payload in 0..3 {
-        tell(payload).unwrap();
-    }
-    assert_eq!(tell(3), Err(Error::Backlog));
 }

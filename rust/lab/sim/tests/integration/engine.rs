@@ -5,8 +5,7 @@ use palaver_gossip::engine::{AdmissionPolicy, Command, EngineConfig, Event, Pack
 use palaver_sim::{LinkQuality, World};
 
 fn world(nodes: usize, seed: u64) -> World {
-    let mut config = EngineConfig::new("test", AdmissionPolicy::open());
-    config.cache_capacity = 1 << 10;
+    let config = EngineConfig::new("test", AdmissionPolicy::open());
     World::new(config, LinkQuality { loss: 0.02, duplicate: 0.02, ..LinkQuality::default() }, nodes, 1, seed)
 }
 
@@ -102,6 +101,7 @@ fn a_broadcast_reaches_every_member_once() {
 fn history(seed: u64, sealing: PacketEncryption) -> (u64, u64, u64) {
     let mut world = world(6, seed);
     world.config.rules.encryption = sealing;
+    world.config.rules.versions = (1, 4); // as in the records of release 0.8, whose packets have the same fingerprint
     world.trace = Some(0);
     (0..6).for_each(|node| world.join(node, [0]).unwrap());
     world.run(8.0, &mut |_| {});

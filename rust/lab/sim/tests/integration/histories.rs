@@ -207,22 +207,6 @@ pub(crate) fn nodes_find_a_seed_node_that_starts_after_them(broken: Break) -> Ve
     if world.views() == 1 { Ok(()) } else { Err(format!("{} views", world.views())) }
 }
 
-/// Each application receives a gossiped broadcast once.
-pub(crate) fn a_gossiped_broadcast_is_delivered_to_each_application_once(broken: Break) -> Verdict {
-    let mut world = world(10, 8, broken);
-    world.config.rules.versions = (1, 1);
-    begin(&mut world);
-    let command = Command::Broadcast { urgent: false, payload: b"x".to_vec() };
-    world.command(2, command, &mut |_| {});
-    let mut heard = [0; 10];
-    // A short run, as every reception is a new event where the rule is disabled.
-    world.run(3.5, &mut |node_event| {
-        heard[node_event.node] += usize::from(matches!(node_event.event, Event::Broadcast { .. }))
-    });
-    heard[2] += 1;
-    if heard == [1; 10] { Ok(()) } else { Err(format!("{heard:?}")) }
-}
-
 /// The guarantees of the cluster hold in a few random histories.
 pub(crate) fn random_histories_keep_the_promises(broken: Break) -> Verdict {
     (0..15).try_for_each(|seed| check(seed, broken))

@@ -9,7 +9,6 @@ const NODES: usize = 100;
 /// Create a cluster that has been running for so long that packets no longer start with the sender's record.
 fn settled(resign_interval: f64) -> World {
     let mut config = EngineConfig::new("test", AdmissionPolicy::open());
-    config.cache_capacity = 1 << 8;
     config.rules.encryption = PacketEncryption::Simulated;
     config.resign_interval = resign_interval;
     let mut world = World::new(config, LinkQuality::default(), NODES, 1, 11);

@@ -74,7 +74,7 @@ fn broadcasts_continue_if_a_seed_answers_but_never_sends_its_membership() {
     // Pings pass, but full pages do not.
     (world.nodes[12].links.blocks_tcp, world.nodes[12].links.max_datagram) = (true, Some(400));
     world.join(12, [0]).unwrap();
-    while engine(&world, 12).room(false).bytes > 0 {
+    while engine(&world, 12).room(false) > 0 {
         world.command(
             12,
             Command::Broadcast { urgent: false, payload: vec![0; EngineConfig::MAX_MESSAGE] },
@@ -83,7 +83,7 @@ fn broadcasts_continue_if_a_seed_answers_but_never_sends_its_membership() {
     }
     let events = watch(&mut world, 12, 20.0);
     assert_eq!((time_of_join(&events), causes(&events)), (f64::INFINITY, vec![JoinCause::Tcp]));
-    assert!(engine(&world, 12).room(false).bytes > 0);
+    assert!(engine(&world, 12).room(false) > 0);
 }
 
 #[test]

@@ -30,7 +30,7 @@ impl Seen {
     fn record(&mut self, NodeEvent { at, node, event }: &NodeEvent<'_>) {
         self.coverage[*node].record(event).unwrap();
         match event {
-            Event::Broadcast { number: Some(number), .. } => self.delays.push(at - self.sent_at[*number as usize]),
+            Event::Broadcast { number, .. } => self.delays.push(at - self.sent_at[*number as usize]),
             _ => self.other_events.push((*node, (*event).clone())),
         }
     }
@@ -65,7 +65,7 @@ impl Cluster {
     /// Broadcast up to `count` messages of `size` bytes, as far as there is room.
     fn broadcast(&mut self, count: usize, size: usize) {
         for _ in 0..count {
-            let has_room = self.engine(0).room(false).bytes > 0;
+            let has_room = self.engine(0).room(false) > 0;
             self.seen.sent_at.extend(has_room.then(|| self.world.now()));
             self.command(0, Command::Broadcast { urgent: false, payload: Coverage::payload(self.sent, size) });
             self.sent += u64::from(has_room);
@@ -221,12 +221,10 @@ fn a_slow_reader_of_several_busy_origins_gets_the_bursts_that_its_full_buffer_ha
 }
 
 #[test]
-fn members_repair_missing_bursts_after_the_origin_crashes_also_for_a_member_of_release_0_3() {
-    for (seed, versions) in (0..).zip([EngineConfig::VERSIONS, (1, 2)].repeat(3)) {
+fn members_repair_missing_bursts_after_the_origin_crashes() {
+    for seed in 0..3 {
         let mut cluster = Cluster::stopped(5, 0.02, seed);
-        (0..4).for_each(|node| cluster.world.join(node, [0]).unwrap());
-        cluster.world.config.rules.versions = versions;
-        cluster.world.join(4, [0]).unwrap();
+        (0..5).for_each(|node| cluster.world.join(node, [0]).unwrap());
         cluster.run(5.0);
         cluster.broadcast(5, 60_000);
         cluster.run(2.0);
@@ -335,21 +333,6 @@ fn flushing_broadcasts_reports_the_members_that_have_not_acknowledged_them() {
 }
 
 #[test]
-fn each_member_gets_a_broadcast_exactly_once_in_a_cluster_with_a_node_of_release_0_2() {
-    let mut cluster = Cluster::stopped(5, 0.05, 1);
-    (0..4).for_each(|node| cluster.world.join(node, [0]).unwrap());
-    cluster.world.config.rules.versions = (1, 1);
-    cluster.world.join(4, [0]).unwrap();
-    cluster.run(5.0);
-    assert_eq!(cluster.engine(0).max_broadcast(), EngineConfig::MAX_GOSSIPED);
-    cluster.broadcast(10, 100);
-    cluster.run(10.0);
-    cluster.assert_complete(1..4);
-    let gossiped = (1..5).map(|node| cluster.count(node, |event| matches!(event, Event::Broadcast { .. })));
-    assert_eq!(gossiped.collect::<Vec<_>>(), [0, 0, 0, 10]);
-}
-
-#[test]
 fn direct_messages_to_a_member_arrive_in_order_or_are_reported_as_unconfirmed() {
     let mut cluster = Cluster::new(4, 0.2, 1);
     let (origin, to) = (cluster.world.nodes[0].id, cluster.world.nodes[1].id);
@@ -408,7 +391,7 @@ fn a_request_that_has_expired_during_an_outage_is_dropped_whatever_the_receivers
         cluster.run(1.0);
         cluster.world.group(1..2, 0);
         cluster.run(3.0);
-        let is_second = |event: &Event| matches!(event, Event::Request { id: 2, deadline: Some(at), .. } if (at.seconds() - sent_at - 10.0).abs() < 0.05);
+        let is_second = |event: &Event| matches!(event, Event::Request { id: 2, deadline: at, .. } if (at.seconds() - sent_at - 10.0).abs() < 0.05);
         assert_eq!(
             (cluster.count(1, |event| matches!(event, Event::Request { .. })), cluster.count(1, is_second)),
             (1, 1)
@@ -512,7 +495,7 @@ fn a_reader_that_is_behind_gets_the_rest_of_a_crashed_start_from_others_before_t
     let mut numbers = Vec::new();
     for _ in 0..100 {
         let mut record = |seen: &NodeEvent<'_>| {
-            if let (1, Event::Broadcast { number: Some(number), .. }) = (seen.node, seen.event) {
+            if let (1, Event::Broadcast { number, .. }) = (seen.node, seen.event) {
                 numbers.push(*number);
             }
         };
@@ -532,25 +515,6 @@ fn a_flush_names_an_unreachable_member_without_waiting_for_it() {
     cluster.run(0.2);
     let flushed = Event::Flushed { id: 1, unconfirmed: vec![cluster.world.nodes[3].id], awaits_join: false };
     assert_eq!(cluster.count(0, |event| *event == flushed), 1);
-}
-
-#[test]
-fn a_member_of_release_0_3_confirms_a_subscription_and_exchanges_broadcasts_and_requests() {
-    let mut cluster = Cluster::stopped(3, 0.0, 1);
-    cluster.world.config.rules.versions = (1, 2);
-    (0..2).for_each(|node| cluster.world.join(node, [1]).unwrap());
-    cluster.run(5.0);
-    (cluster.world.config.rules.versions, cluster.world.config.subscribes) = (EngineConfig::VERSIONS, true);
-    cluster.world.join(2, [1]).unwrap();
-    while cluster.count(2, |event| *event == Event::Subscribed { starts: vec![], unconfirmed: vec![] }) == 0 {
-        assert!(cluster.world.now() < 6.0);
-        cluster.run(0.0001);
-    }
-    cluster.broadcast(10, 100);
-    cluster.command(2, Command::Request { to: cluster.world.nodes[0].id, id: 1, payload: vec![9], timeout: 5.0 });
-    cluster.run(1.0);
-    cluster.assert_complete(1..3);
-    assert_eq!(cluster.count(0, |event| matches!(event, Event::Request { deadline: None, .. })), 1);
 }
 
 #[test]

@@ -4,7 +4,7 @@ use super::histories::*;
 
 #[test]
 fn simulation_checks_detect_each_disabled_safeguard_of_the_gossip_protocol() {
-    let mutants: [(&str, Break, Rule); 15] = [
+    let mutants: [(&str, Break, Rule); 14] = [
         (
             "signatures are not checked",
             |r| r.check_signatures = false,
@@ -32,11 +32,6 @@ fn simulation_checks_detect_each_disabled_safeguard_of_the_gossip_protocol() {
         ),
         ("the accused do not answer", |r| r.refute = false, random_histories_keep_the_promises),
         ("views are never compared", |r| r.anti_entropy = false, random_histories_keep_the_promises),
-        (
-            "broadcasts are told again",
-            |r| r.deduplicate = false,
-            a_gossiped_broadcast_is_delivered_to_each_application_once,
-        ),
         ("packets are taken twice", |r| r.replay_window = false, a_replayed_gossip_packet_is_not_answered),
         (
             "old records are believed",

@@ -146,23 +146,20 @@ fn quorum_confirmation_of_a_locally_detected_member_failure_is_reported_as_a_cha
 }
 
 #[test]
-fn members_marked_dead_without_a_quorum_are_removed_unless_a_member_runs_protocol_version_1() {
-    for (versions, known) in [((1, 2), 2), ((1, 1), 5)] {
-        let mut config = configuration(None, false);
-        (config.partition_hold, config.resign_interval, config.record_age) = (30.0, 40.0, 120.0);
-        let mut world = World::new(config, LinkQuality::default(), 5, 1, 1);
-        for node in 0..5 {
-            world.config.rules.versions = if node == 1 { versions } else { (1, 2) };
-            world.join(node, [0]).unwrap();
-        }
-        run_for(&mut world, 10.0);
-        crash(&mut world, 2..5, 0..2);
-        run_for(&mut world, 40.0);
-        assert_eq!(statuses(&world, 0, 2), (Dead, Alive));
-        run_for(&mut world, 100.0);
-        assert_eq!([0, 1].map(|node| (engine(&world, node).known(), engine(&world, node).size())), [(known, known); 2]);
-        assert_eq!(world.views(), 1);
+fn members_marked_dead_without_a_quorum_are_removed() {
+    let mut config = configuration(None, false);
+    (config.partition_hold, config.resign_interval, config.record_age) = (30.0, 40.0, 120.0);
+    let mut world = World::new(config, LinkQuality::default(), 5, 1, 1);
+    for node in 0..5 {
+        world.join(node, [0]).unwrap();
     }
+    run_for(&mut world, 10.0);
+    crash(&mut world, 2..5, 0..2);
+    run_for(&mut world, 40.0);
+    assert_eq!(statuses(&world, 0, 2), (Dead, Alive));
+    run_for(&mut world, 100.0);
+    assert_eq!([0, 1].map(|node| (engine(&world, node).known(), engine(&world, node).size())), [(2, 2); 2]);
+    assert_eq!(world.views(), 1);
 }
 
 #[test]

@@ -8,8 +8,6 @@ use palaver_sim::{Coverage, NodeEvent, Rng, World};
 
 use super::Cluster;
 
-const RELEASE_0_6: (u8, u8) = (1, 3);
-
 /// Faults that leave probes a path between the nodes 0 and 1.
 const BROKEN_PATHS: [fn(&mut World); 6] = [
     block_path,
@@ -247,19 +245,4 @@ fn neither_a_crash_nor_a_full_queue_is_reported_as_a_stall() {
         cluster.run(30.0);
         assert_eq!((cluster.stalls(0), cluster.stalls(2)), (0, 0));
     }
-}
-
-#[test]
-fn a_reader_without_a_relay_follows_through_members_of_release_0_6() {
-    let mut cluster = Cluster::stopped(4, 0.0, 1);
-    (0..2).for_each(|node| cluster.world.join(node, [0]).unwrap());
-    cluster.world.config.rules.versions = RELEASE_0_6;
-    (2..4).for_each(|node| cluster.world.join(node, [0]).unwrap());
-    cluster.run(5.0);
-    cluster.stream(1);
-    block_path(&mut cluster.world);
-    cluster.stream(10);
-    cluster.run(3.0);
-    cluster.assert_complete(1..4);
-    assert_eq!(cluster.stalls(0), 1);
 }
