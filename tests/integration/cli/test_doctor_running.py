@@ -18,6 +18,7 @@ from harness.processes.process import serving_process
 from harness.services.nats import needs_nats
 from harness.suite.suites import for_soak
 from harness.suite.waiting import TIMEOUT_SECONDS, poll_until
+from palaver.base.net.outgoing import create_trust
 from palaver.cli.doctor.gateway_url import check_handshake_status
 from palaver.cluster import Authority
 
@@ -73,7 +74,7 @@ def test_doctor_reports_origin_proxy_and_certificate_problems_of_a_running_node(
     """A page is turned away, a proxy keeps a header to itself, and a new certificate was not read."""
     authority = scene.trusted_authority()
     scene.set_certificate(authority.issue_cert("127.0.0.1"))
-    trusted, inside = ssl.create_default_context(), [""]
+    trusted, inside = create_trust(), [""]
     port = scene.stack.enter_context(forgetful_proxy(inside, trusted))
     scene.set(f"gateway.url=ws://127.0.0.1:{port}/v1 http.admin_token={ADMIN_TOKEN}")
     node = scene.stack.enter_context(serving_process(scene.directory, "", *scene.assignments, **inattentive))
