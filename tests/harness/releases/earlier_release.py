@@ -11,7 +11,7 @@ from harness.networks.namespaces import machine_network
 
 ROOT = Path(__file__).parents[3]
 BUILDS = ROOT / "target/earlier"
-RELEASE_0_2, RELEASE_0_3, RELEASE_0_4 = "f638f1e6", "94be713f", "6966b8de"
+RELEASE_0_4 = "6966b8de"
 RELEASE_0_6, RELEASE_0_7, RELEASE_0_8 = "b02dfdc9", "ee884b5a", "7d8e21cf"
 LAST_RELEASE = RELEASE_0_8
 BUILD_LIBRARIES = """

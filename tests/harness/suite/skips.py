@@ -7,7 +7,6 @@ import pytest
 EXPECTED_SKIPS = {
     "root may write everywhere": "CI runs as root; the test runs for every other user",
     "nodes of that release are accepted": "the test is for an upgrade that skips a release (`FROM=`)",
-    "later releases have direct messages and large broadcasts": "the test is for an upgrade from release 0.2 (`FROM=`)",
     "the media node on aiortc has no data channels": "the test also runs with the native engine",
     "the media node on aiortc does not detect speakers": "the test also runs with the native engine",
     "EventLogTail does not know the receivers of dropped events": "a known limit in docs/guarantees.md; a strict xfail",
