@@ -27,7 +27,7 @@ from palaver.node.gossip_membership import GossipMembership
 from palaver.node.report import describe_relay_client, node_report, node_view
 
 if TYPE_CHECKING:
-    from palaver.node.parts import NodeParts
+    from palaver.node.wiring import NodeParts
 
 
 class NodeAdminService(NamedTuple):

@@ -12,10 +12,10 @@ from palaver.node.cluster_rooms import RoomRouterDriver
 from palaver.node.cluster_size import warn_of_two_machines
 from palaver.node.lifecycle import Close, ErrorBoundary, Start, Step
 from palaver.node.membership import Membership
-from palaver.node.parts import NodeParts
 from palaver.node.port_retries import check_gossip_port
 from palaver.node.tick_pacer import SETTLING_SECONDS
 from palaver.node.voter import load_voter
+from palaver.node.wiring import NodeParts
 
 
 class Clustering:

@@ -14,7 +14,7 @@ from palaver.settings.tls import certificate_expiry
 
 if TYPE_CHECKING:
     from palaver.http import SidePortHttpServer
-    from palaver.node.parts import NodeParts
+    from palaver.node.wiring import NodeParts
 
 WARNING_SECONDS: Final = 14 * 86_400
 """Time before an expiry at which the operator is warned, in seconds. Let's Encrypt clients renew 30 days before the expiry, so

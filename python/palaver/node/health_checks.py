@@ -22,8 +22,8 @@ from palaver.webhooks.callbacks import EVENT_CALLBACK
 if TYPE_CHECKING:
     from palaver.core.events import Member
     from palaver.http import SidePortHttpServer
-    from palaver.node.parts import NodeParts
     from palaver.node.reload import SettingsReloader
+    from palaver.node.wiring import NodeParts
     from palaver.recording.mixes import CurrentProblem
     from palaver.recording.upload import UploadResult
 

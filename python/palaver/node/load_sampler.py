@@ -17,7 +17,7 @@ from palaver.signaling.plane import NodePressure
 
 if TYPE_CHECKING:
     from palaver.cluster.rooms.roster import NodeRoster
-    from palaver.node.parts import NodeParts
+    from palaver.node.wiring import NodeParts
 
 SAMPLE_SECONDS: Final = 1.0
 """Interval at which CPU times and the counters of the media engine are read, in seconds."""

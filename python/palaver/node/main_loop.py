@@ -5,8 +5,8 @@ from typing import Final
 
 from palaver.node.lifecycle import ErrorBoundary, Lifecycle, Tick
 from palaver.node.load_sampler import LoadSampler
-from palaver.node.parts import NodeParts
 from palaver.node.tick_pacer import SETTLING_SECONDS
+from palaver.node.wiring import NodeParts
 
 IDLE_SECONDS: Final = 0.9
 """Time after which an idle node ticks its parts although no timer is due and no member has sent anything, in seconds."""

@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from palaver.core._native import TurnStats
     from palaver.http import SidePortHttpServer
     from palaver.media import EmbeddedMediaNode
-    from palaver.node.parts import NodeParts
+    from palaver.node.wiring import NodeParts
 
 STATUSES: tuple[Status, ...] = ("alive", "suspect", "unreachable", "dead", "left", "banned")
 SIZE_HELP: Final = "Number of active members, alive or unreachable, including this node."

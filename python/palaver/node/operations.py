@@ -10,8 +10,8 @@ from palaver.node.admin import create_admin
 from palaver.node.health_checks import find_issues
 from palaver.node.lifecycle import Close, Start, Step
 from palaver.node.metrics import metric_sources, side_port_sources
-from palaver.node.parts import NodeParts
 from palaver.node.reload import SettingsReloader
+from palaver.node.wiring import NodeParts
 from palaver.observe import MetricsExporter
 from palaver.settings import Settings
 

@@ -24,7 +24,7 @@ from palaver.settings.workers import Worker, machine_directory
 
 if TYPE_CHECKING:
     from palaver.http import SidePortHttpServer
-    from palaver.node.parts import NodeParts
+    from palaver.node.wiring import NodeParts
 
 log = logging.getLogger(__name__)
 

@@ -22,7 +22,7 @@ from palaver.settings.nats import redacted_servers
 from palaver.signaling.ice_servers import ice_servers
 
 if TYPE_CHECKING:
-    from palaver.node.parts import NodeParts
+    from palaver.node.wiring import NodeParts
 
 OPERATOR: Final = "palaver-operator"
 """User identity of the TURN credentials that the admin API's node report contains."""

@@ -11,7 +11,7 @@ from palaver.node.expiry import TICKET_ADVICE
 from palaver.node.health import HealthIssue
 
 if TYPE_CHECKING:
-    from palaver.node.parts import NodeParts
+    from palaver.node.wiring import NodeParts
 
 CLOCK_CONFLICT: Final = "members are refused because their clocks and this node's differ by hours"
 KEY_ADVICE: Final = (

@@ -10,7 +10,7 @@ from palaver.node.ticket_health import find_conflicts
 if TYPE_CHECKING:
     from palaver.cluster.rooms.router import RoomRouter
     from palaver.cluster.rooms.voting.majority import Majority
-    from palaver.node.parts import NodeParts
+    from palaver.node.wiring import NodeParts
 
 ADVICE: Final = {
     "disk": "free, repair or replace the disk of {names}",
