@@ -88,26 +88,6 @@ def stack_plots(plots: Sequence[str]) -> str:
     return "\n".join([head, *placed, "</svg>", ""])
 
 
-class Bar(NamedTuple):
-    name: str
-    value: float
-
-
-def bar_chart(title: str, unit: str, values: Sequence[Bar], ours: str) -> str:
-    """Return a bar chart as an SVG document, with the bar named `ours` highlighted."""
-    row, left = 30, 190
-    height = TOP + row * len(values) + 20
-    longest = max([bar.value for bar in values] or [0.0]) or 1.0
-    parts = _svg_header(title, height, 20)
-    for index, bar in enumerate(values):
-        y, length = TOP + index * row, bar.value / longest * (WIDTH - left - 110)
-        colour = COLOURS[0] if bar.name == ours else COLOURS[7]
-        parts.append(f'<text x="{left - 10}" y="{y + 15}" text-anchor="end">{escape(bar.name)}</text>')
-        parts.append(f'<rect x="{left}" y="{y}" width="{length:.1f}" height="{row - 9}" fill="{colour}"/>')
-        parts.append(f'<text x="{left + length + 8:.1f}" y="{y + 15}">{bar.value:.1f} {escape(unit)}</text>')
-    return "\n".join([*parts, "</svg>", ""])
-
-
 def _svg_header(title: str, height: int, left: int) -> list[str]:
     return [
         f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {height}" font-family="sans-serif" font-size="12">',

@@ -6,7 +6,7 @@ import subprocess
 import sys
 from contextlib import ExitStack
 
-from palaver.cli.bench.plot import Bar, PlotSeries, bar_chart, line_plot, log_axis, zero_axis
+from palaver.cli.bench.plot import PlotSeries, line_plot, log_axis, zero_axis
 from palaver.cli.bench.results import latency_of
 from palaver.cli.bench.server_process import ServerProcess, find_listener
 from palaver.settings.addresses import host_addresses
@@ -82,5 +82,4 @@ def test_plot_axes_cover_all_values_and_end_at_round_ticks() -> None:
 
 def test_svg_plots_escape_markup_in_titles_and_series_names() -> None:
     line = line_plot("a < b", zero_axis("x", [1]), zero_axis("y", [1]), [PlotSeries("<&>", [(0, 0), (1, 1)])])
-    bar = bar_chart("a < b", "µs", [Bar("<&>", 1.0)], "palaver")
-    assert all("&lt;&amp;&gt;" in svg and "a &lt; b" in svg for svg in (line, bar))
+    assert "&lt;&amp;&gt;" in line and "a &lt; b" in line
