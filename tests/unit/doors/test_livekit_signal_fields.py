@@ -109,7 +109,9 @@ SUPPORTED = {
 }
 """Fields that the node fills or honours, by message."""
 DIFFERENT = {
-    "SignalResponse": ("trickle subscription_permission_update store_data_blob_response get_data_blob_response"),
+    "SignalResponse": (
+        "trickle subscription_permission_update store_data_blob_response get_data_blob_response data_track_demand_update"
+    ),
     "JoinResponse": "alternative_url client_configuration sif_trailer",
     "Room": "enabled_codecs empty_timeout departure_timeout turn_password version",
     "Codec": "fmtp_line",
@@ -128,10 +130,11 @@ DIFFERENT = {
         "disconnect_signal_on_resume_no_messages"
     ),
     "Ping": "rtt",
-    "JoinRequest": "reconnect_reason",
+    "JoinRequest": "reconnect_reason last_pong_timestamp",
     "ClientInfo": "version os_version address network other_sdks",
-    "ConnectionSettings": "subscriber_allow_pause disable_ice_lite",
-    "ParticipantPermission": "can_subscribe_metrics can_manage_agent_session",
+    "ConnectionSettings": "subscriber_allow_pause disable_ice_lite candidate_protocol",
+    "ParticipantPermission": "can_subscribe_metrics can_manage_agent_session can_receive_sensitive_data",
+    "UpdateTrackSettings": "fec",
     "RequestResponse": "trickle mute update_metadata",
 }
 """Fields that the node leaves empty, refuses or does not need, by message. The manual must name each."""

@@ -61,6 +61,8 @@ MAX_NONCES: Final = 10_000
 UNFORWARDED_KINDS: Final = frozenset({None, "speaker", "metrics"})
 """Kinds of packets that reach nobody: unknown ones, active speakers, which only a server may announce, and metrics, which need
 a permission that no participant has here."""
+HAS_METADATA: Final = "metadata" in DataPacket.DESCRIPTOR.fields_by_name
+"""Whether livekit-protocol knows a packet's `metadata`. Version 1 does not, and a node must forward the same with both."""
 RPC_STREAM_TOPIC: Final = "lk.rpc_request"
 RPC_STREAM_ID: Final = "lk.rpc_request_id"
 """Topic of the stream in which newer SDKs send an RPC request, and the stream's attribute with the request's id."""
@@ -129,6 +131,8 @@ class DataPacketRouter:
             return
         # A known field with another wire type counts as unknown. A client that ignores wire types would read it as the sender.
         packet.DiscardUnknownFields()
+        if HAS_METADATA:
+            packet.ClearField("metadata")
         if label == RELIABLE and not room.part(DataClients).accept_sequence(participant, packet.sequence):
             return
         kind = packet.WhichOneof("value")

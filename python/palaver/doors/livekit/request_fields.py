@@ -34,7 +34,8 @@ REQUEST_FIELDS: Final = {
     "UpdateParticipantRequest": Fields("room identity metadata permission name attributes"),
     "ParticipantPermission": Fields(
         "can_subscribe can_publish can_publish_data can_publish_sources can_update_metadata "
-        "hidden recorder agent can_subscribe_metrics can_manage_agent_session"  # RoomService refuses changes of these
+        "hidden recorder agent can_subscribe_metrics can_manage_agent_session",  # RoomService refuses changes of these
+        refused="can_receive_sensitive_data",
     ),
     "MuteRoomTrackRequest": Fields("room identity track_sid muted"),
     "SendDataRequest": Fields("room data kind destination_sids destination_identities topic nonce"),
@@ -49,7 +50,7 @@ REQUEST_FIELDS: Final = {
     "ListAgentDispatchRequest": Fields("dispatch_id room"),
     "DeleteAgentDispatchRequest": Fields("dispatch_id room"),
     # Egress; egress_request.py refuses the values that a node cannot honour
-    "RoomEgress": Fields("room", refused="participant tracks"),
+    "RoomEgress": Fields("room", refused="participant tracks room_egress participant_egress track_egress"),
     "RoomCompositeEgressRequest": Fields(
         "room_name layout audio_only audio_mixing video_only file file_outputs image_outputs preset advanced webhooks",
         refused="custom_base_url stream stream_outputs segments segment_outputs",

@@ -530,7 +530,20 @@ def test_forwarded_livekit_data_packet_keeps_all_fields_except_the_sender(packet
 
 def test_packet_router_covers_every_envelope_field_of_a_livekit_data_packet() -> None:
     fields = {field.name for field in DataPacket.DESCRIPTOR.fields if field.containing_oneof is None}
-    assert fields == {"kind", "participant_identity", "participant_sid", "destination_identities", "sequence"}
+    assert fields == {
+        "kind",
+        "participant_identity",
+        "participant_sid",
+        "destination_identities",
+        "sequence",
+        "metadata",
+    }
+
+
+def test_metadata_of_a_livekit_data_packet_is_not_forwarded(packets: Packets) -> None:
+    packets.send(packets.alice, DataPacket(user=UserPacket(payload=b"x"), metadata={"key": b"value"}))
+    ((_, _, packet),) = packets.media.sent
+    assert (packet.user.payload, dict(packet.metadata)) == (b"x", {})
 
 
 def test_livekit_data_track_frames_get_each_subscribers_track_handle_also_after_a_takeover(packets: Packets) -> None:
