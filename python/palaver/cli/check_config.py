@@ -48,7 +48,7 @@ def check_config(
     settings, problems = read(file, environ=environ, base=base, state=state_dir)
     warnings: list[str] = []
     if settings is not None:
-        warnings += [*remarks(settings, environ), *_expiry_warnings(settings)]
+        warnings += [*remarks(settings, environ), *_expiry_warnings(settings), *_seed_warnings(settings)]
         errors = [*_invitation_errors(settings, state_dir, environ), *_key_set_errors(settings.auth, warnings)]
         errors += _app_errors(settings.node.app)
         problems = [Problem(str(file), None, message) for message in errors]
@@ -74,6 +74,21 @@ def _expiry_warnings(settings: Settings) -> Iterator[str]:
         end = certificate_expiry(Path(file).read_text("utf-8", "replace")) if file else None
         if end is not None and end < time.time():
             yield f"{group}.tls_certificate expired on {datetime.fromtimestamp(end, UTC):%Y-%m-%d}: renew it"
+
+
+def _seed_warnings(settings: Settings) -> Iterator[str]:
+    """Yield warnings about the seed lists that exist. No name is resolved."""
+    files = [
+        seed
+        for seed in settings.cluster.seeds
+        if seed.startswith("file:") and os.path.exists(seed.removeprefix("file:"))
+    ]
+    if files:
+        from palaver.cluster import BootstrapConfig
+
+        seeds = BootstrapConfig(files, resolver=lambda host, port: ())
+        seeds.get_seed_nodes()
+        yield from (f"cluster.seeds: {problem}" for problem in seeds.problems)
 
 
 def _invitation_errors(settings: Settings, state_dir: Path | None, environ: Mapping[str, str]) -> Iterator[str]:

@@ -55,8 +55,8 @@ def serve(
     """Run a node for production.
 
     Settings come from the file, the environment and the options, in ascending order of priority. SIGTERM or Ctrl-C first moves
-    the clients to other nodes; a second signal ends the node immediately. SIGHUP reloads the settings. With --workers, several
-    nodes share one port, and signals apply to all of them.
+    the clients to other nodes; a second signal ends that wait, and a third stops the node at once. SIGHUP reloads the settings.
+    With --workers, several nodes share one port, and signals apply to all of them.
 
     \b
     Examples:

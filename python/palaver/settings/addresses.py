@@ -311,7 +311,7 @@ def is_turn_address(text: str) -> bool:
         host, port = split_address(text, default_port=3478)
     except ValueError:
         return False
-    return port > 0 and (":" in host or re.fullmatch(r"[a-z0-9._-]*", host) is not None)
+    return port > 0 and re.fullmatch(r"[a-z0-9._:-]*", host) is not None  # a zone means nothing to clients
 
 
 def is_blocked_by_firefox(url: str) -> bool:

@@ -103,7 +103,7 @@ async def test_documented_word_counting_agent_keeps_its_count_after_its_worker_e
 @pytest.mark.quick
 @pytest.mark.parametrize("section", ["Run agents", "Agents made with Pipecat"])
 def test_documented_agent_starts_no_worker_in_the_child_of_a_process_pool(section: str) -> None:
-    """Such a child imports the program under another name than `__main__`."""
+    """The child of a process pool imports the program under another name than `__main__`."""
     (program,) = code_blocks("docs/agents.md", "python", section)
     (start,) = (code for code in map(ast.unparse, ast.parse(program).body) if "palaver.worker.run(" in code)
     assert start.startswith("if __name__ == '__main__':")

@@ -79,6 +79,13 @@ def test_config_check_warns_about_a_jwks_without_a_usable_key(tmp_path: Path) ->
     )
 
 
+def test_config_check_warns_about_a_seed_list_that_is_not_utf_8(tmp_path: Path) -> None:
+    seeds = tmp_path / "seeds"
+    seeds.write_text("127.0.0.1:7882\n", "utf-16")
+    done = checked(tmp_path, f"[cluster]\nenabled = true\nseeds = ['file:{seeds}']\n")
+    assert f"warning: cluster.seeds: {seeds}: is not UTF-8: save it in that encoding\n" in done.stderr
+
+
 def test_printed_default_config_passes_the_config_check(tmp_path: Path) -> None:
     done = checked(tmp_path, run("default-config").stdout)
     assert (done.returncode, done.stdout) == (0, f"{tmp_path}/palaver.toml: ok\n")

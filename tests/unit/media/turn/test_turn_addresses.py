@@ -55,6 +55,7 @@ def test_engine_behind_nat_is_reached_at_its_bound_address():
         ({"advertise": "turn:example.org:3478"}, "turn.advertise must be host, host:port or :port"),
         ({"advertise": "example.org:70000"}, "turn.advertise must be host, host:port or :port"),
         ({"port": 5060}, "turn.port has port 5060, which browsers refuse"),
+        ({"advertise": "[fe80::1%eth0]:3478"}, "turn.advertise must be host, host:port or :port"),
         ({"advertise": ":444"}, "turn.advertise has port 444, which browsers refuse"),
         ({"advertise": ":443", "port": 0}, "requires a fixed turn.port"),
         ({"port": 7883}, "turn.port must differ from media.port"),
