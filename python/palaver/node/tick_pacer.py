@@ -22,7 +22,7 @@ class TickPacer:
 
     def __init__(self) -> None:
         self._hurried_until = -math.inf
-        self._ticked_at = self._due_at = time.monotonic()
+        self.ticked_at = self._due_at = time.monotonic()
         self._tick: asyncio.Future[None] | None = None
         self._timer: asyncio.TimerHandle | None = None
 
@@ -48,8 +48,8 @@ class TickPacer:
             if self._timer is not None:
                 self._timer.cancel()
             self._timer = None
-        before, self._ticked_at = self._ticked_at, time.monotonic()
-        return self._ticked_at - before, self._due_at - before
+        before, self.ticked_at = self.ticked_at, time.monotonic()
+        return self.ticked_at - before, self._due_at - before
 
     def _schedule(self, interval: float) -> None:
         delay = seconds_until_tick(interval)

@@ -172,7 +172,8 @@ class Signaling:
             yield Step(Close.FREE, "spans", self.spans.close)
 
     def _advance_sessions(self) -> None:
-        self.plane.sessions.advance(time.monotonic())
+        # The time from before the check for a stall, so that a stall since then lets no grace period end.
+        self.plane.sessions.advance(self._runtime.pacer.ticked_at)
         if self.plane.sessions.timers.take_haste():
             self._runtime.pacer.hurry()
 
