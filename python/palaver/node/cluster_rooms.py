@@ -95,7 +95,9 @@ class RoomRouterDriver:
         """Reachable media nodes by node id, which the router updates."""
         self.timers = LoopTimers()
         self.names = NameRelay(time.monotonic, is_clustered=True)
-        self.hosted_media = MediaRpcServer(self.timers.call_later, _call_soon, self.forwarding.owns, engine)
+        self.hosted_media = MediaRpcServer(
+            self.timers.call_later, _call_soon, self.forwarding.owns, engine, self.forwarding.may_read
+        )
         self.links: InterNodeLinks | None = None
         self._worker_handoff = worker_handoff
         self._settings, self._worker = settings, worker

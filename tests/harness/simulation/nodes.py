@@ -63,7 +63,11 @@ class Node:
             clock.later(0, call)
 
         hosted_media = MediaRpcServer(
-            clock.later, soon, self.forwarding.owns, lambda events: stage.engine_at(name, events)
+            clock.later,
+            soon,
+            self.forwarding.owns,
+            lambda events: stage.engine_at(name, events),
+            self.forwarding.may_read,
         )
         self.engine = hosted_media.engine
         """Media engine, or None."""

@@ -41,7 +41,7 @@ class EngineNode:
 
 
 def host_media(engine: EngineFactory) -> MediaRpcServer:
-    return MediaRpcServer(later, soon, lambda room: False, engine)
+    return MediaRpcServer(later, soon, lambda room: False, engine, lambda: True)
 
 
 class LinkEnd:

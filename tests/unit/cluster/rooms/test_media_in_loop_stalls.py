@@ -8,6 +8,7 @@ from harness.simulation.simulated_calls import SimulatedMeeting
 from harness.suite.suites import seeds
 from palaver.cluster.links.port import MAX_STALL_SECONDS, SILENCE_SECONDS
 from palaver.cluster.rooms.media.hosted_media import OWNERLESS_SECONDS
+from palaver.cluster.rooms.roster import STALL_SECONDS
 
 
 class Regions(MediaCluster):
@@ -137,3 +138,31 @@ def test_media_node_that_does_not_return_from_a_stall_is_replaced(is_killed: boo
         meeting.cluster.kill("b", with_machine=True)
     meeting.run(seconds)
     assert meeting.people["b1"].is_connected("send", "a")
+
+
+def test_speakers_from_a_stall_are_announced_only_by_the_owner_of_the_room() -> None:
+    """An event of the former owner would keep the node's clients from resuming, because the new owner lacks its number."""
+    meeting = Meeting("ab", "ab")
+    a, b = meeting.cluster.nodes.values()
+    stale, speaker = a.plane.sessions.rooms["room"], meeting.people["a0"].peer
+    meeting.cluster.stall_loop("a")
+    meeting.run(2.0)
+    meeting.people["b1"].client.lose()
+    meeting.run(3.0)
+    assert "room" in b.plane.sessions.rooms
+    meeting.cluster.resume("a")
+    a.engine._events.speakers("room", [speaker], [0.2])
+    meeting.run(2.0)
+    assert (meeting.cluster.owner(), [*stale.speakers.detected]) == ("b", [])
+
+
+def test_speakers_from_a_stall_are_announced_if_the_room_has_stayed() -> None:
+    meeting = Meeting("ab", "aa")
+    a, speaker = meeting.cluster.nodes["a"], meeting.people["a0"].peer
+    meeting.cluster.stall_loop("a")
+    meeting.cluster.advance(STALL_SECONDS + 0.1)
+    meeting.cluster.resume("a")
+    assert a.router.is_recovering
+    a.engine._events.speakers("room", [speaker], [0.2])
+    meeting.cluster.advance(0.5)
+    assert [event["peers"] for event in meeting.people["a1"].client.take("activeSpeakers")] == [[speaker]]

@@ -31,6 +31,11 @@ BUSY_NEGOTIATIONS: Final = 50
 BUSY_SECONDS: Final = 60.0
 """Time for which a media node stays busy, in seconds. After each change, some sockets are first steered to the wrong worker."""
 
+MEASUREMENTS: Final = frozenset({"speakers", "connection_quality"})
+"""Events of the engine that pile up during a stall of the event loop, and that wait until the owners of all rooms are known. In
+a room that has moved meanwhile, they would get numbers that the new owner lacks, and its clients could not resume."""
+RECOVERY_POLL_SECONDS: Final = 0.05
+
 EngineFactory = Callable[[MediaEventListener], MediaNode | None]
 """Function that creates this node's media engine, or returns None if there is none. The engine reports to the given listener."""
 
@@ -56,14 +61,25 @@ class _BufferedChannelMessages(Struct):
 class MediaRpcServer:
     """Server side of RemoteMediaNode: runs the commands of other nodes on this node's media engine, and sends them its events.
 
-    `begin` must be called once there are links. Events about rooms that this node `owns` go to its own signaling.
+    `begin` must be called once there are links. Events about rooms that this node `owns` go to its own signaling. `may_read` is
+    that of RoomRouter.
     """
 
-    def __init__(self, later: CallLater, soon: CallSoon, owns: Callable[[str], bool], engine: EngineFactory) -> None:
+    def __init__(
+        self,
+        later: CallLater,
+        soon: CallSoon,
+        owns: Callable[[str], bool],
+        engine: EngineFactory,
+        may_read: Callable[[], bool],
+    ) -> None:
         self.engine = engine(cast("MediaEventListener", self))
         self._later = later
         self._soon = soon
         self._owns = owns
+        self._may_read = may_read
+        self._held: list[tuple[str, str, Struct]] = []
+        """MEASUREMENTS that wait for the end of a recovery, with their rooms."""
         self._links: Links
         self._plane: SignalingPlane
         self._rooms: dict[str, _HostedRoom] = {}
@@ -233,7 +249,19 @@ class MediaRpcServer:
         is_between_owners = hosted is not None and (hosted.owner is None or self._owns(room))
         if event == "data" and (is_between_owners or room in self._buffered_data):
             self._buffer_data(room, call)
+        elif event in MEASUREMENTS and (self._held or not self._may_read()):
+            if not self._held:
+                self._later(RECOVERY_POLL_SECONDS, self._release_held)
+            self._held.append((event, room, call))
         else:
+            self._deliver(event, room, call)
+
+    def _release_held(self) -> None:
+        if not self._may_read():
+            self._later(RECOVERY_POLL_SECONDS, self._release_held)
+            return
+        held, self._held = self._held, []
+        for event, room, call in held:
             self._deliver(event, room, call)
 
     def _deliver(self, event: str, room: str, call: Struct) -> None:
