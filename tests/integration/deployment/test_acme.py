@@ -4,6 +4,7 @@ import asyncio
 import errno
 import os
 import re
+import shutil
 import signal
 import socket
 import ssl
@@ -79,11 +80,14 @@ class Site:
     @asynccontextmanager
     async def front(self, **handlers):
         """Yield the URL of a directory that is Pebble's, except for these resources. Debian's Pebble has no ARI and no limits."""
-        async with aiohttp.ClientSession() as session, session.get(self.authority.directory_url) as response:
+        async with (
+            aiohttp.ClientSession() as session,
+            session.get(self.authority.directory_url, ssl=self.trust) as response,
+        ):
             resources = await response.json()
         port, issuer, context = free_port(), trustme.CA(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         issuer.issue_cert("127.0.0.1", OUTSIDE_HOST).configure_cert(context)
-        issuer.configure_trust(self.trust)
+        issuer.cert_pem.write_to_path(os.environ["SSL_CERT_FILE"], append=True)
         resources.pop("renewalInfo", None)
         resources |= {name: f"https://127.0.0.1:{port}/{name}" for name in handlers}
 
@@ -102,7 +106,7 @@ class Site:
 
 @pytest.fixture
 def site(authority, tmp_path, monkeypatch):
-    monkeypatch.setenv("SSL_CERT_FILE", str(authority.api_authority_file))
+    monkeypatch.setenv("SSL_CERT_FILE", str(shutil.copy(authority.api_authority_file, tmp_path / "trusted.pem")))
     monkeypatch.setattr(manager, "CHECK_SECONDS", 0.01)
     monkeypatch.setattr(manager, "RETRY_SECONDS", (0.01, 0.01))
     monkeypatch.setattr(manager, "RECORD_SECONDS", 0.01)

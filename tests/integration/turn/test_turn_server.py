@@ -125,7 +125,8 @@ async def test_python_clients_call_each_other_with_relayed_candidates_and_restar
         call = await ben.call_peer(ann.room.you.id, [TestTone()])
         await wait_until(lambda: call._pc.connectionState == "connected")
         assert "typ relay" in call._pc.localDescription.sdp
-        assert "typ srflx" in call._pc.localDescription.sdp
+        # On loopback the reflexive candidate equals the host candidate and is dropped (RFC 8445, 5.1.3).
+        assert node.node._parts.clients.turn._service.server._native.stats()["bindings"] > 0
         restart = await ben.call("iceRestart", transport="p2p", to=ann.room.you.id, reason="failed")
         assert await can_allocate(restart["iceServers"][-1])
 
