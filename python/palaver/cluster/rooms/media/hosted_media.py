@@ -31,7 +31,7 @@ BUSY_NEGOTIATIONS: Final = 50
 BUSY_SECONDS: Final = 60.0
 """Time for which a media node stays busy, in seconds. After each change, some sockets are first steered to the wrong worker."""
 
-MEASUREMENTS: Final = frozenset({"speakers", "connection_quality"})
+HELD_EVENTS: Final = frozenset({"speakers", "connection_quality", "transport_state"})
 """Events of the engine that pile up during a stall of the event loop, and that wait until the owners of all rooms are known. In
 a room that has moved meanwhile, they would get numbers that the new owner lacks, and its clients could not resume."""
 RECOVERY_POLL_SECONDS: Final = 0.05
@@ -79,7 +79,7 @@ class MediaRpcServer:
         self._owns = owns
         self._may_read = may_read
         self._held: list[tuple[str, str, Struct]] = []
-        """MEASUREMENTS that wait for the end of a recovery, with their rooms."""
+        """HELD_EVENTS that wait for the end of a recovery, with their rooms."""
         self._links: Links
         self._plane: SignalingPlane
         self._rooms: dict[str, _HostedRoom] = {}
@@ -249,7 +249,7 @@ class MediaRpcServer:
         is_between_owners = hosted is not None and (hosted.owner is None or self._owns(room))
         if event == "data" and (is_between_owners or room in self._buffered_data):
             self._buffer_data(room, call)
-        elif event in MEASUREMENTS and (self._held or not self._may_read()):
+        elif event in HELD_EVENTS and (self._held or not self._may_read()):
             if not self._held:
                 self._later(RECOVERY_POLL_SECONDS, self._release_held)
             self._held.append((event, room, call))
