@@ -16,7 +16,7 @@ from harness.clients.barrier import catch_up
 from harness.clients.entrances import DOORS, LIVEKIT, PARTICIPANT, WHIP, exchange, frame, raw_connection
 from harness.clients.operator import ADMIN_SETTINGS, ADMIN_TOKEN, metrics
 from harness.inputs.doctor import DoctorSetup, doctor
-from harness.processes.counters import assert_counters, assert_metrics
+from harness.processes.counters import Above, assert_counters, assert_metrics
 from harness.processes.node import running_node
 from harness.processes.process import serving_process
 from harness.processes.settings import node_settings
@@ -126,7 +126,7 @@ async def test_python_clients_call_each_other_with_relayed_candidates_and_restar
         await wait_until(lambda: call._pc.connectionState == "connected")
         assert "typ relay" in call._pc.localDescription.sdp
         # On loopback the reflexive candidate equals the host candidate and is dropped (RFC 8445, 5.1.3).
-        assert node.node._parts.clients.turn._service.server._native.stats()["bindings"] > 0
+        await assert_counters(node.node._parts.clients.turn._service.server._native.stats, {"bindings": Above(0)})
         restart = await ben.call("iceRestart", transport="p2p", to=ann.room.you.id, reason="failed")
         assert await can_allocate(restart["iceServers"][-1])
 
