@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
+from itertools import count
 from typing import Any
 
 import pytest
@@ -41,6 +42,15 @@ class Nodes:
     def owner(self, room: str) -> str:
         (found,) = (name for name, each in self.running.items() if room in each.node.plane.sessions.rooms)
         return found
+
+    def spread_names(self, total: int) -> list[str]:
+        """Return sorted names of rooms that the nodes will own in turn."""
+
+        def name_for(number: int) -> str:
+            ownership = self.running[NAMES[number % 3]].node.rooms.router.ownership
+            return next(filter(ownership.is_first, (f"room{number}-{attempt}" for attempt in count())))
+
+        return sorted(map(name_for, range(total)))
 
     async def spread(self) -> tuple[dict[str, str], list[RawClient]]:
         """Has alice in so many rooms that each node decides one. Room → its node, and who is there."""
@@ -104,9 +114,9 @@ async def test_any_node_forwards_admin_requests_to_the_room_owner(nodes: Nodes) 
 
 
 async def test_admin_api_lists_rooms_and_sessions_of_one_node_or_of_the_whole_cluster(nodes: Nodes) -> None:
-    names = [f"room{number}" for number in range(8)]
+    names = nodes.spread_names(8)
     for number, name in enumerate(names):
-        await nodes.guest(NAMES[number % 3], "alice", name)
+        await nodes.guest(NAMES[number // 3], "alice", name)
     owners = {name: nodes.owner(name) for name in names}
     assert len(set(owners.values())) > 1
     own = await nodes.get("a", "/v1/rooms")
@@ -205,17 +215,18 @@ async def test_draining_node_admits_joins_to_rooms_that_other_nodes_take_over(no
 
 async def test_room_opened_by_the_admin_api_of_any_node_stays_open_until_its_first_join(nodes: Nodes) -> None:
     body = {"attributes": {"title": "Lesson"}, "maxPeers": 2, "emptyS": 0}
-    for number in range(8):
-        status, opened = await nodes.ask("a", "POST", f"/v1/rooms/lesson{number}/open", body)
+    names = nodes.spread_names(8)
+    for name in names:
+        status, opened = await nodes.ask("a", "POST", f"/v1/rooms/{name}/open", body)
         assert (status, opened["participants"], opened["maxPeers"]) == (200, 0, 2)
-    owners = {nodes.owner(f"lesson{number}") for number in range(8)}
+    owners = {nodes.owner(name) for name in names}
     assert len(owners) > 1
     listed = await nodes.get("b", "/v1/rooms?cluster=true")
     assert [room["attributes"] for room in listed["rooms"]] == [{"title": "Lesson"}] * 8
-    alice = await nodes.guest("c", "alice", "lesson0")
-    assert (await nodes.get("a", "/v1/rooms/lesson0"))["participants"] == 1
+    alice = await nodes.guest("c", "alice", names[1])
+    assert (await nodes.get("a", f"/v1/rooms/{names[1]}"))["participants"] == 1
     await alice.call("leave")
-    assert (await nodes.ask("a", "GET", "/v1/rooms/lesson0"))[0] == 404
+    assert (await nodes.ask("a", "GET", f"/v1/rooms/{names[1]}"))[0] == 404
     await nodes.ask("b", "POST", "/v1/rooms/unused/open", {"waitS": 0.1})
     await wait_until(lambda: not any("unused" in node.node.plane.sessions.rooms for node in nodes.running.values()))
     status, refused = await nodes.ask("a", "POST", "/v1/rooms/a%0Ab/open")

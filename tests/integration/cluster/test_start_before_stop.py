@@ -9,7 +9,7 @@ import pytest
 
 from harness.clients.operator import ask
 from harness.networks.ports import free_port
-from harness.processes.cluster import ClusterNode, ProcessCluster, process_cluster
+from harness.processes.cluster import ClusterNode, ProcessCluster, open_room_at, process_cluster
 from harness.processes.command import palaver_in_process
 from harness.processes.formation import poll_until_formed
 from harness.processes.process import TOLERATES_STALLS, NodeProcess, serving_process
@@ -69,14 +69,15 @@ async def test_old_process_drains_only_for_an_empty_disk_with_the_setting(
 
     async with AsyncExitStack() as stack:
         clients = []
-        for number in range(6):
+        rooms = [open_room_at(old), *(f"meeting-{number}" for number in range(5))]
+        for room in rooms:
             client = await stack.enter_async_context(connect(old.running.url, old.running.token("ada", "moderator")))
-            await client.join(f"call-{number}")
+            await client.join(room)
             await client.call("updateRoom", attributes={"topic": "budget"})
             clients.append(client)
         lease = await clients[0].call("claim", name="wheel")
         sessions = {session["id"] for session in old.get("/v1/sessions?cluster=true")["sessions"]}
-        assert old.rooms() and len(sessions) == 6
+        assert rooms[0] in old.rooms() and len(sessions) == 6
 
         new = await asyncio.to_thread(deployment.start, "a", "new", *REPLACES, forms=False)
         await asyncio.to_thread(poll_until_ready, new)
