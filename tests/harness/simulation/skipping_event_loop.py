@@ -2,7 +2,7 @@
 
 import asyncio
 import selectors
-from collections.abc import Coroutine
+from collections.abc import Callable, Coroutine
 from typing import Any, Final
 
 from harness.suite.delays import without_delays
@@ -29,6 +29,7 @@ class SkippedTime(asyncio.SelectorEventLoop):
     """Event loop in which an hour takes a moment. Sockets and signals are real, and `time()` is virtual.
 
     Only for code that uses the clock of the loop and no other threads, because the clock does not wait for threads.
+    The functions for an executor, such as `getaddrinfo`, therefore run in the thread of the loop.
     """
 
     def __init__(self) -> None:
@@ -37,6 +38,14 @@ class SkippedTime(asyncio.SelectorEventLoop):
 
     def time(self) -> float:
         return self._settling.skipped
+
+    def run_in_executor(self, executor: object, function: Callable[..., Any], *arguments: Any) -> asyncio.Future[Any]:
+        future = self.create_future()
+        try:
+            future.set_result(function(*arguments))
+        except Exception as error:
+            future.set_exception(error)
+        return future
 
 
 def run(scene: Coroutine[Any, Any, None]) -> None:
