@@ -756,24 +756,33 @@ class MapReplica:
         """Whether the map has been copied from another member, or no reachable member has the map."""
     @property
     def has_lost_source(self) -> bool:
-        """Whether the loading has ended because all holders were lost before the copy was complete."""
+        """Whether the copy is incomplete, and all holders of the whole map have been absent for long. The loading continues."""
     @property
     def was_last_copy(self) -> bool:
         """Whether the member's departure was incomplete only because no other holder remained."""
     @property
     def has_overflowed(self) -> bool:
         """Whether an entry of another member has ever been refused for lack of room."""
+    def finish_loading(self) -> None:
+        """Continue with the entries that have arrived, after ``has_lost_source``."""
     def __len__(self) -> int: ...
+    def __contains__(self, key: object, /) -> bool: ...
     def get(self, key: str) -> bytes | None:
         """Return the value of a key, or None."""
-    def set(self, key: str, value: bytes) -> None:
+    def set(self, key: str, value: bytes, ttl: float | None = None, ephemeral: bool = False) -> None:
         """Set a key. Raise ArgumentError, CapacityError or StoppedError."""
     def delete(self, key: str) -> None:
         """Delete a key. Raise ArgumentError, CapacityError or StoppedError."""
-    def snapshot(self) -> dict[str, bytes]:
-        """Return all entries."""
-    def add_reader(self) -> int:
-        """Register a reader of changes, which begin with all current entries. Return the reader's id."""
+    def count(self, prefix: str) -> int:
+        """Return the number of keys with a prefix."""
+    def keys(self, prefix: str) -> list[str]:
+        """Return the keys with a prefix."""
+    def values(self, prefix: str) -> list[bytes]:
+        """Return the values of the keys with a prefix."""
+    def snapshot(self, prefix: str) -> dict[str, bytes]:
+        """Return the entries of the keys with a prefix."""
+    def add_reader(self, prefix: str) -> int:
+        """Register a reader of the changes of a prefix, which begin with its current entries. Return the reader's id."""
     def remove_reader(self, reader: int) -> None:
         """Drop a reader with its unread changes."""
     def next_change(self, reader: int) -> tuple[str, bytes | None] | None:

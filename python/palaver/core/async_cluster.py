@@ -365,31 +365,33 @@ class AsyncCluster:
                 self._view_changed.clear()
                 await self._view_changed.wait()
 
-    async def shared_map(self, timeout: float | None = 10.0) -> SharedMap:  # noqa: ASYNC109 - the error names the cause
+    async def shared_map(self, timeout: float | None = 10.0, *, accept_partial: bool = False) -> SharedMap:  # noqa: ASYNC109 - the error names the cause
         """Return the cluster's map. The first call of each start makes this member replicate the map, and waits for a copy.
 
         Raise TimeoutError if the copy has not arrived in time. The member keeps trying, so a later call can succeed.
-        The loss of the last holder during the copy also raises TimeoutError, and later calls return what has arrived.
+        If all holders were lost during the copy, each call raises TimeoutError until one of them returns. With
+        `accept_partial`, the member then continues with the entries that have arrived.
         """
         await self._slice.share()
         self._check_running()
         if self._map is None:
             self._map = SharedMap(MapReplica(self._driver))
-        shared, accepts_loss = self._map, self._map._has_reported_loss
+        shared, replica = self._map, self._map._replica
         try:
             async with asyncio.timeout(timeout):
-                while not shared._replica.is_loaded:
+                while not (has_lost_source := replica.has_lost_source) and not replica.is_loaded:
                     await self._wait_for_news()
                     self._check_running()
         except TimeoutError:
-            cause = "a living member has not answered, or is still sending" if self.has_joined else self._join.explain()
+            cause = "a member has not answered, or is still sending" if self.has_joined else self._join.explain()
             raise TimeoutError(f"the shared map has not been loaded: {cause}") from None
-        if shared._replica.has_lost_source and not accepts_loss:
-            shared._has_reported_loss = True
-            raise TimeoutError(
-                "the shared map may lack entries: its last holder has stopped or become unreachable during the copy; "
-                "call `shared_map()` again to continue with the entries that have arrived"
-            )
+        if has_lost_source:
+            if not accept_partial:
+                raise TimeoutError(
+                    "the shared map is incomplete: all its holders have stopped or become unreachable during the copy; "
+                    "wait for one to return, or continue with a part by calling `shared_map(accept_partial=True)`"
+                )
+            replica.finish_loading()
         return shared
 
     # --- sending ---

@@ -193,12 +193,12 @@ class BlockingCluster:
         if thread.departure is None:
             thread.cluster._check_running()
 
-    def shared_map(self, timeout: float | None = 10.0) -> SharedMap:
+    def shared_map(self, timeout: float | None = 10.0, *, accept_partial: bool = False) -> SharedMap:
         """Return the cluster's map. The first call of each start waits for a copy, and can raise TimeoutError."""
         thread = self._started_thread()
         thread.check_running()
         if thread.shared_map is None:
-            thread.shared_map = thread.call(thread.cluster.shared_map(timeout))
+            thread.shared_map = thread.call(thread.cluster.shared_map(timeout, accept_partial=accept_partial))
         return thread.shared_map
 
     # --- sending ---

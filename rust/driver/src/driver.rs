@@ -12,7 +12,9 @@ use std::thread::JoinHandle;
 use mio::Poll;
 use palaver_fork::ParentOnly;
 use palaver_gossip::engine::{AdmissionPolicy, Command, Engine, EngineConfig, Identity, Member};
-use palaver_gossip::{AdmissionTicket, Error, MapHandle, NodeId, Status, Vitals, first_incarnation};
+use palaver_gossip::{
+    AdmissionTicket, Error, Lifetime, MapHandle, MapReplica, NodeId, Status, Vitals, first_incarnation,
+};
 
 use crate::clock;
 use crate::counters::DriverCounters;
@@ -252,21 +254,29 @@ impl Driver {
         Ok(())
     }
 
-    /// Begin to replicate the shared map. From now on, [`Self::fd`] is also readable after [`palaver_gossip::MapReplica::take_notice`].
+    /// Begin to replicate the shared map. From now on, [`Self::fd`] is also readable after [`MapReplica::take_notice`].
     pub fn open_map(&self) -> Result<Result<(), Error>, NodeStopped> {
         self.command(Command::OpenMap { replica: self.map().clone(), has_fixed_address: self.has_fixed_address })
     }
 
-    /// Return this node's copy of the shared map, for reading.
-    pub fn map(&self) -> &MapHandle {
+    /// Call `action` with this node's copy of the shared map, which has no expired entry even if the node's thread is late or has stopped.
+    pub fn read_map<R>(&self, action: impl FnOnce(&mut MapReplica) -> R) -> R {
+        let mut replica = self.map().lock();
+        if replica.has_deadlines() {
+            replica.expire(clock::map_time());
+        }
+        action(&mut replica)
+    }
+
+    fn map(&self) -> &MapHandle {
         self.shared.map.get_or_init(MapHandle::default)
     }
 
     /// Set or delete a key of the open shared map, without waiting for the node's thread.
-    pub fn write_map(&self, key: &str, value: Option<&[u8]>) -> Result<(), Error> {
+    pub fn write_map(&self, key: &str, value: Option<&[u8]>, lifetime: Lifetime) -> Result<(), Error> {
         let mut replica = self.map().lock();
         let was_woken = replica.needs_push();
-        replica.write(key, value, clock::map_time())?;
+        replica.write(key, value, lifetime, clock::map_time())?;
         let (needs_push, has_notice) = (replica.needs_push(), replica.take_notice());
         drop(replica);
         self.wake_if(needs_push && !was_woken);

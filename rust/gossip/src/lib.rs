@@ -9,7 +9,7 @@
 //! | `signature`, `keys`, `trusted_key`, `signed_body`, `envelope` | Ed25519 signatures, and the formats of signed data |
 //! | `hello`, `links`, `packet_key`, `peer_restarts`, `replay` | encrypted packets between two nodes |
 //! | `link_pipe` | the connections between nodes that carry room traffic |
-//! | `map_entry`, `map_replica` | a member's copy of the shared map |
+//! | `map_replica`, `map_bucket`, `map_entry`, `map_clock`, `map_leases`, `map_readers` | a member's copy of the shared map |
 //! | `wal`, `state` | the file formats |
 //! | `placement` | the owner of a key (rendezvous hashing) |
 //! | `rng`, `time` | the types of randomness and time |
@@ -27,8 +27,11 @@ mod id;
 mod keys;
 mod link_pipe;
 mod links;
+mod map_bucket;
 mod map_clock;
 mod map_entry;
+mod map_leases;
+mod map_readers;
 mod map_replica;
 mod membership;
 mod merge;
@@ -59,7 +62,9 @@ pub use link_pipe::{LinkReader, LinkWriter, ReceivedMessage};
 pub use links::{DecryptedPacket, PairwiseLinks};
 pub use map_clock::MapTime;
 pub use map_entry::MapEntry;
-pub use map_replica::{MapChange, MapHandle, MapReplica};
+pub use map_leases::Lifetime;
+pub use map_readers::MapChange;
+pub use map_replica::{MapHandle, MapReplica};
 pub use membership::{DEFAULT_MAX_MEMBERS, MemberEntry, MembershipTable};
 pub use merge::{MergeResult, UnverifiedRecords, VerifiedRecords, read_buckets, write_buckets};
 pub use metadata::NodeMetadata;

@@ -25,6 +25,15 @@ pub struct MapTime {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct WriteTime([u8; 6]);
 
+impl WriteTime {
+    /// Return the time that lies `age` milliseconds later, by [`MapClock::millis`].
+    pub(crate) fn after(self, age: u64) -> u64 {
+        let mut bytes = [0; 8];
+        bytes[..6].copy_from_slice(&self.0);
+        u64::from_le_bytes(bytes).saturating_add(age)
+    }
+}
+
 /// Hybrid logical clock of a replica, which never follows a timestamp by more than [`MAX_LEAD`]. Call [`Self::set`] before each use.
 #[derive(Debug, Default)]
 pub(crate) struct MapClock {
@@ -48,6 +57,11 @@ impl MapClock {
         if self.is_from_future(self.latest, 0) {
             self.latest = 0;
         }
+    }
+
+    /// Return the monotonic time in milliseconds, from an arbitrary origin.
+    pub(crate) fn millis(&self) -> u64 {
+        self.millis
     }
 
     pub(crate) fn observe(&mut self, timestamp: u64) {
@@ -74,9 +88,7 @@ impl MapClock {
 
     /// Return the milliseconds since a write.
     pub(crate) fn age(&self, written: WriteTime) -> u64 {
-        let mut bytes = [0; 8];
-        bytes[..6].copy_from_slice(&written.0);
-        self.millis.saturating_sub(u64::from_le_bytes(bytes))
+        self.millis.saturating_sub(written.after(0))
     }
 
     /// Return the milliseconds by which a local write has followed an entry of the age `other`, or None unless that order is certain.

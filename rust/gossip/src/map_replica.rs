@@ -1,20 +1,22 @@
-//! One member's copy of the shared map: a last-writer-wins merge, digests, limits, and the queues of the readers of changes.
+//! One member's copy of the shared map: a last-writer-wins merge, an index of the keys, digests and limits.
 //!
 //! The first byte of a key's hash selects one of 256 buckets. A bucket's digest is the sum of its entries' fingerprints, and the root is the
 //! sum of all buckets. A local write enters the digests only when it is published, so writes that wait for their push cause no repair.
+//! There is one set of digests for each [`MapFormat`].
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::mem::{replace, take};
-use std::ops::RangeInclusive;
+use std::ops::{Bound, RangeInclusive};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::Error;
+use crate::map_bucket::{BUCKET_TOMBSTONES, Bucket, Digest, Slot};
 use crate::map_clock::{MapClock, MapTime, WriteTime, timestamp_after};
-use crate::map_entry::{KeyHash, MapBatch, MapEntry, hash_key};
+use crate::map_entry::{KeyHash, Lease, MapBatch, MapEntry, MapFormat, Writer, hash_key};
+use crate::map_leases::{Leases, Lifetime};
+use crate::map_readers::{ChangeQueue, MapChange};
 
 pub(crate) const BUCKETS: usize = 256;
-/// Number of newest tombstones that each bucket keeps. All buckets together have room for deleting a full map twice.
-const BUCKET_TOMBSTONES: usize = 2 * MapReplica::MAX_KEYS / BUCKETS;
 /// Number of tombstones in a bucket that may have later timestamps than a new local one. With more, the new one would be evicted too soon.
 const MAX_LATER_TOMBSTONES: usize = BUCKET_TOMBSTONES / 8;
 /// Sustained rate of local deletions per second, at which a tombstone has a minute to spread before newer ones displace it.
@@ -29,56 +31,6 @@ fn bucket_of(hash: KeyHash) -> usize {
     (hash >> 120) as usize
 }
 
-#[derive(Debug)]
-pub(crate) struct Slot {
-    pub(crate) entry: MapEntry,
-    /// Share of this key in the digests. For an unpublished write, this is still the share of the previous entry.
-    pub(crate) fingerprint: u64,
-    pub(crate) written: WriteTime,
-    /// Whether this replica has written the entry, so that `written` is exact.
-    is_local: bool,
-    is_unpublished: bool,
-}
-
-#[derive(Debug, Default)]
-struct Bucket {
-    slots: BTreeMap<KeyHash, Slot>,
-    /// Timestamps and keys of the tombstones among the slots.
-    tombstones: BTreeSet<(u64, KeyHash)>,
-    sum: u64,
-}
-
-/// Change of one key for a reader.
-#[derive(Debug, Clone)]
-pub struct MapChange {
-    /// Latest entry of the key that had a value.
-    pub entry: MapEntry,
-    /// Whether the key has been deleted.
-    pub is_deleted: bool,
-}
-
-/// Unread changes of one reader, at most one for each key that exists or that the reader believes to exist.
-#[derive(Debug, Default)]
-struct ChangeQueue {
-    changes: BTreeMap<u64, MapChange>,
-    /// Position of each key in `changes`, and whether the reader has seen a value of the key.
-    positions: BTreeMap<KeyHash, (u64, bool)>,
-    count: u64,
-}
-
-impl ChangeQueue {
-    fn push(&mut self, hash: KeyHash, change: MapChange, has_existed: bool) {
-        self.count += 1;
-        let (position, is_known) = *self.positions.entry(hash).or_insert((self.count, has_existed));
-        if change.is_deleted && !is_known {
-            self.positions.remove(&hash);
-            self.changes.remove(&position);
-        } else {
-            self.changes.insert(position, change);
-        }
-    }
-}
-
 /// Outcome of merging entries of another member.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct MergeOutcome {
@@ -91,8 +43,10 @@ pub(crate) struct MergeOutcome {
 #[derive(Debug)]
 pub struct MapReplica {
     buckets: Vec<Bucket>,
-    root: u64,
-    keys: usize,
+    root: Digest,
+    /// Keys that have a value. Overwriting a value does not touch this index.
+    keys: BTreeMap<Box<str>, KeyHash>,
+    leases: Leases,
     bytes: usize,
     clock: MapClock,
     unpublished: Vec<KeyHash>,
@@ -119,8 +73,9 @@ impl MapReplica {
     fn new() -> Self {
         Self {
             buckets: (0..BUCKETS).map(|_| Bucket::default()).collect(),
-            root: 0,
-            keys: 0,
+            root: Digest::default(),
+            keys: BTreeMap::new(),
+            leases: Leases::default(),
             bytes: 0,
             clock: MapClock::default(),
             unpublished: Vec::new(),
@@ -139,43 +94,118 @@ impl MapReplica {
 
     /// Return the entry of a key that has a value.
     pub fn get(&self, key: &str) -> Option<MapEntry> {
-        self.slot(hash_key(key)).map(|slot| &slot.entry).filter(|entry| !entry.is_tombstone()).cloned()
+        self.slot(hash_key(key)).map(|slot| &slot.entry).filter(|entry| entry.has_value()).cloned()
     }
 
     fn slot(&self, hash: KeyHash) -> Option<&Slot> {
         self.buckets[bucket_of(hash)].slots.get(&hash)
     }
 
-    /// Return all entries that have a value, in the order of their keys' hashes.
-    pub fn entries(&self) -> Vec<MapEntry> {
-        let slots = self.buckets.iter().flat_map(|bucket| bucket.slots.values());
-        slots.filter(|slot| !slot.entry.is_tombstone()).map(|slot| slot.entry.clone()).collect()
+    /// Return the entries that have a value, and whose keys begin with `prefix`. Equal replicas return the same order.
+    pub fn entries(&self, prefix: &str) -> Vec<MapEntry> {
+        self.select(prefix).into_iter().map(|(_, entry)| entry.clone()).collect()
+    }
+
+    fn select(&self, prefix: &str) -> Vec<(KeyHash, &MapEntry)> {
+        if prefix.is_empty() {
+            let slots = self.buckets.iter().flat_map(|bucket| &bucket.slots);
+            return slots.map(|(hash, slot)| (*hash, &slot.entry)).filter(|(_, entry)| entry.has_value()).collect();
+        }
+        self.key_range(prefix).filter_map(|(_, hash)| Some((*hash, &self.slot(*hash)?.entry))).collect()
+    }
+
+    /// Iterate over the keys that have a value, and begin with `prefix`.
+    pub fn keys(&self, prefix: &str) -> impl Iterator<Item = &str> {
+        self.key_range(prefix).map(|(key, _)| &**key)
+    }
+
+    fn key_range(&self, prefix: &str) -> impl Iterator<Item = (&Box<str>, &KeyHash)> + use<'_> {
+        // The first string beyond the prefix has the next character in the last place that has one.
+        let end = prefix
+            .char_indices()
+            .rev()
+            .find_map(|(at, character)| (character..=char::MAX).nth(1).map(|next| format!("{}{next}", &prefix[..at])));
+        self.keys.range::<str, _>((Bound::Included(prefix), end.as_deref().map_or(Bound::Unbounded, Bound::Excluded)))
     }
 
     /// Return the number of keys that have a value.
     pub fn key_count(&self) -> usize {
-        self.keys
+        self.keys.len()
+    }
+
+    /// Return whether any entry can outlive its writer.
+    pub(crate) fn has_lasting_entries(&self) -> bool {
+        self.keys.len() > self.leases.ephemeral_count()
     }
 
     /// Set a key, or delete the key if there is no value. The write replaces the entry that this replica has, whatever its timestamp.
-    pub fn write(&mut self, key: &str, value: Option<&[u8]>, time: MapTime) -> Result<(), Error> {
+    pub fn write(&mut self, key: &str, value: Option<&[u8]>, lifetime: Lifetime, time: MapTime) -> Result<(), Error> {
         if self.is_closed {
             return Err(Error::Stopped);
         }
-        self.clock.set(time);
+        let lease = self.leases.grant(lifetime)?.filter(|_| value.is_some());
+        self.expire(time);
         let hash = hash_key(key);
         let stored = self.slot(hash);
-        let timestamp = self.next_timestamp(hash, stored, value.is_none()).ok_or(Error::LastTimestamp)?;
+        let is_deletion = value.is_none() || lease.is_some(); // a leased write deletes the permanent value
+        let timestamp = self.next_timestamp(hash, stored, is_deletion).ok_or(Error::LastTimestamp)?;
         let entry = MapEntry::new(timestamp, key, value)?;
+        let entry = lease.map(|lease| entry.with_lease(lease)).unwrap_or(entry);
         self.check_room(stored, &entry, 1)?;
-        if entry.is_tombstone() {
+        let is_renewal = lease.is_some() && stored.is_some_and(|slot| !slot.entry.is_permanent());
+        if is_deletion && !is_renewal {
             if self.recent_deletions >= Self::MAX_KEYS {
-                return Err(Error::Full { what: "shared map's list of recent deletions", limit: Self::MAX_KEYS });
+                let what = "shared map's list of recent deletions and new keys that end";
+                return Err(Error::Full { what, limit: Self::MAX_KEYS });
             }
             self.recent_deletions += 1;
         }
         self.store(hash, entry, self.clock.ago(0), true);
         Ok(())
+    }
+
+    /// Return whether any entry has a time to live.
+    pub fn has_deadlines(&self) -> bool {
+        self.leases.next_deadline().is_some()
+    }
+
+    /// Advance the clock, and end the entries that are older than their time to live. Return the seconds until the next one expires.
+    pub fn expire(&mut self, time: MapTime) -> Option<f64> {
+        self.clock.set(time);
+        loop {
+            let (deadline, hash) = self.leases.next_deadline()?;
+            if let Some(remaining) = deadline.checked_sub(self.clock.millis()) {
+                return Some((remaining as f64 + 1.0) / 1e3);
+            }
+            self.convert(hash, MapEntry::to_expired);
+        }
+    }
+
+    /// Name this member as the writer of its ephemeral entries. The name may change only while no other member has any of them.
+    pub(crate) fn set_own_writer(&mut self, writer: Writer) {
+        let Some(previous) = self.leases.own.replace(writer) else { return };
+        for hash in self.leases.keys_of(previous) {
+            self.convert(hash, |entry| entry.with_lease(Lease { writer: Some(writer), ..entry.lease() }));
+        }
+    }
+
+    /// Accept the ephemeral entries of another member from now on.
+    pub(crate) fn add_writer(&mut self, writer: Writer) {
+        self.leases.present.insert(writer);
+    }
+
+    /// End the ephemeral entries of another member, and refuse them until [`Self::add_writer`].
+    pub(crate) fn remove_writer(&mut self, writer: Writer) {
+        self.leases.present.remove(&writer);
+        for hash in self.leases.keys_of(writer) {
+            self.convert(hash, MapEntry::to_tombstone);
+        }
+    }
+
+    /// Replace a leased entry by another form of the same write.
+    fn convert(&mut self, hash: KeyHash, form: impl FnOnce(&MapEntry) -> MapEntry) {
+        let slot = self.slot(hash).expect("each lease belongs to a slot");
+        self.store(hash, form(&slot.entry), slot.written, slot.is_local);
     }
 
     /// Return the timestamp for a local write, or None if the write would need one beyond the last.
@@ -198,11 +228,11 @@ impl MapReplica {
 
     /// Merge the entries of another member. Local writes may need a push afterwards.
     pub(crate) fn merge(&mut self, batch: MapBatch, time: MapTime) -> MergeOutcome {
-        self.clock.set(time);
+        self.expire(time);
         let (root, mut has_overflowed) = (self.root, false);
         for (index, entry) in batch.entries.into_iter().enumerate() {
             let (hash, age) = (entry.key_hash(), batch.ages.get(index).copied());
-            let stored = self.slot(hash);
+            let (stored, entry) = (self.slot(hash), self.leases.admit(entry, age.unwrap_or(0)));
             if stored.is_some_and(|stored| stored.entry >= entry) {
                 continue;
             }
@@ -224,8 +254,8 @@ impl MapReplica {
     /// Refuse an entry that makes the map grow beyond `factor` times a limit.
     fn check_room(&self, stored: Option<&Slot>, entry: &MapEntry, factor: usize) -> Result<(), Error> {
         let stored = stored.map(|slot| &slot.entry);
-        let is_new_key = !entry.is_tombstone() && stored.is_none_or(MapEntry::is_tombstone);
-        if is_new_key && self.keys >= factor * Self::MAX_KEYS {
+        let is_new_key = entry.has_value() && !stored.is_some_and(MapEntry::has_value);
+        if is_new_key && self.keys.len() >= factor * Self::MAX_KEYS {
             return Err(Error::Full { what: "shared map's table of keys", limit: Self::MAX_KEYS });
         }
         let growth = entry.size().saturating_sub(stored.map_or(0, MapEntry::size));
@@ -240,32 +270,28 @@ impl MapReplica {
         let bucket = &mut self.buckets[bucket_of(hash)];
         let mut previous = None;
         let slot = (bucket.slots.entry(hash))
-            .and_modify(|slot| previous = Some(replace(&mut slot.entry, entry.clone())))
-            .or_insert_with(|| Slot { entry: entry.clone(), fingerprint: 0, written, is_local, is_unpublished: false });
-        (slot.written, slot.is_local) = (written, is_local);
-        let mut difference = 0;
+            .and_modify(|slot| {
+                self.leases.remove(hash, slot.entry.lease(), slot.written);
+                previous = Some(replace(&mut slot.entry, entry.clone()));
+                (slot.written, slot.is_local, slot.is_evicted) = (written, is_local, false);
+            })
+            .or_insert_with(|| Slot::new(entry.clone(), written, is_local));
+        self.leases.insert(hash, entry.lease(), written);
+        let mut difference = Digest::default();
         if !is_local {
             difference = slot.refresh_fingerprint();
         } else if !replace(&mut slot.is_unpublished, true) {
             self.unpublished.push(hash);
         }
-        if let Some(tombstone) = previous.take_if(|previous| previous.is_tombstone()) {
-            bucket.tombstones.remove(&(tombstone.timestamp(), hash));
-        }
-        if entry.is_tombstone() {
-            bucket.tombstones.insert((entry.timestamp(), hash));
-            difference = difference.wrapping_sub(bucket.evict_tombstone().map_or(0, |slot| slot.fingerprint));
-        }
+        difference += bucket.update_tombstones(hash, previous.as_ref(), &entry);
         self.add_to_digests(hash, difference);
-        self.keys = self.keys + usize::from(!entry.is_tombstone()) - usize::from(previous.is_some());
         self.bytes = self.bytes + entry.size() - previous.as_ref().map_or(0, MapEntry::size);
-        self.notify_readers(hash, previous, entry);
+        self.record_change(hash, previous.filter(MapEntry::has_value), entry);
     }
 
-    fn add_to_digests(&mut self, hash: KeyHash, difference: u64) {
-        let bucket = &mut self.buckets[bucket_of(hash)];
-        bucket.sum = bucket.sum.wrapping_add(difference);
-        self.root = self.root.wrapping_add(difference);
+    fn add_to_digests(&mut self, hash: KeyHash, difference: Digest) {
+        self.buckets[bucket_of(hash)].sum += difference;
+        self.root += difference;
     }
 
     /// Return whether local writes wait for a push that the engine has not scheduled.
@@ -286,12 +312,14 @@ impl MapReplica {
         self.batch(entries, time)
     }
 
-    /// Prepare entries for a message. Ages are included only if a timestamp is from the future.
+    /// Prepare entries for a message. Ages are included only if a timestamp is from the future, or an entry has a time to live.
     pub(crate) fn batch(&mut self, entries: Vec<(MapEntry, WriteTime)>, time: MapTime) -> MapBatch {
         self.clock.set(time);
         let ages = entries.iter().map(|(_, written)| self.clock.age(*written));
-        let needs_ages =
-            entries.iter().zip(ages.clone()).any(|((entry, _), age)| self.clock.is_from_future(entry.timestamp(), age));
+        let needs_ages = entries
+            .iter()
+            .zip(ages.clone())
+            .any(|((entry, _), age)| self.clock.is_from_future(entry.timestamp(), age) || entry.lease().ttl.is_some());
         let ages = if needs_ages { ages.collect() } else { Vec::new() };
         MapBatch { entries: entries.into_iter().map(|(entry, _)| entry).collect(), ages }
     }
@@ -303,18 +331,27 @@ impl MapReplica {
 
     /// Return the hash of all published entries and tombstones.
     pub fn root(&self) -> u64 {
-        self.root
+        self.root[MapFormat::Leases]
     }
 
-    pub(crate) fn sums(&self) -> Vec<u64> {
-        self.buckets.iter().map(|bucket| bucket.sum).collect()
+    pub(crate) fn root_in(&self, format: MapFormat) -> u64 {
+        self.root[format]
+    }
+
+    /// Return whether a root proves that this replica has everything that the root's replica has.
+    pub(crate) fn covers(&self, root: u64) -> bool {
+        root == self.root[MapFormat::Leases] || root == self.root[MapFormat::Plain]
+    }
+
+    pub(crate) fn sums(&self, format: MapFormat) -> Vec<u64> {
+        self.buckets.iter().map(|bucket| bucket.sum[format]).collect()
     }
 
     /// Return the buckets in which a replica with these sums may have entries that this one lacks.
-    pub(crate) fn differing_buckets(&self, sums: &[u64]) -> BucketSet {
+    pub(crate) fn differing_buckets(&self, sums: &[u64], format: MapFormat) -> BucketSet {
         let mut differing = BucketSet::default();
         for (index, (bucket, &sum)) in self.buckets.iter().zip(sums).enumerate() {
-            differing[index / 8] |= u8::from(sum != 0 && sum != bucket.sum) << (index % 8);
+            differing[index / 8] |= u8::from(sum != 0 && sum != bucket.sum[format]) << (index % 8);
         }
         differing
     }
@@ -324,19 +361,18 @@ impl MapReplica {
         &self,
         buckets: BucketSet,
         range: RangeInclusive<KeyHash>,
+        format: MapFormat,
     ) -> impl Iterator<Item = (KeyHash, &Slot)> {
         (bucket_of(*range.start())..=bucket_of(*range.end()))
             .filter(move |index| buckets[index / 8] & 1 << (index % 8) != 0)
             .flat_map(move |index| self.buckets[index].slots.range(range.clone()))
+            .filter(move |(_, slot)| format == MapFormat::Leases || !slot.is_evicted)
             .map(|(hash, slot)| (*hash, slot))
     }
 
-    /// Register a reader of changes, which begin with all current entries. Return the reader's id.
-    pub fn add_reader(&mut self) -> u64 {
-        let mut queue = ChangeQueue::default();
-        for entry in self.entries() {
-            queue.push(entry.key_hash(), MapChange { entry, is_deleted: false }, false);
-        }
+    /// Register a reader of the changes of the keys with a prefix, which begin with the current entries. Return the reader's id.
+    pub fn add_reader(&mut self, prefix: &str) -> u64 {
+        let queue = ChangeQueue::new(prefix, self.select(prefix));
         self.next_reader += 1;
         self.readers.insert(self.next_reader, queue);
         self.next_reader
@@ -349,29 +385,33 @@ impl MapReplica {
 
     /// Remove and return the oldest unread change of a reader.
     pub fn next_change(&mut self, reader: u64) -> Option<MapChange> {
-        let queue = self.readers.get_mut(&reader)?;
-        let (_, change) = queue.changes.pop_first()?;
-        queue.positions.remove(&change.entry.key_hash());
-        Some(change)
+        self.readers.get_mut(&reader)?.pop()
     }
 
-    /// Queue a change for all readers, unless the value is the same as before. `previous` is no tombstone.
-    fn notify_readers(&mut self, hash: KeyHash, previous: Option<MapEntry>, entry: MapEntry) {
-        let (has_existed, is_deleted) = (previous.is_some(), entry.is_tombstone());
+    /// Update the index of the keys, and queue a change for the readers unless the value is the same as before. `previous` has a value.
+    fn record_change(&mut self, hash: KeyHash, previous: Option<MapEntry>, entry: MapEntry) {
+        let (has_existed, is_deleted) = (previous.is_some(), !entry.has_value());
         let entry = match (previous, is_deleted) {
             (None, true) => return,
-            (Some(previous), true) => previous,
+            (None, false) => {
+                self.keys.insert(entry.key().into(), hash);
+                entry
+            }
+            (Some(previous), true) => {
+                self.keys.remove(previous.key());
+                previous
+            }
             (Some(previous), false) if previous.value() == entry.value() => return,
-            (_, false) => entry,
+            (Some(_), false) => entry,
         };
+        let change = MapChange { entry, is_deleted };
         for queue in self.readers.values_mut() {
-            self.has_notice |= queue.changes.is_empty();
-            queue.push(hash, MapChange { entry: entry.clone(), is_deleted }, has_existed);
+            self.has_notice |= queue.push(hash, &change, has_existed);
         }
     }
 
     /// Return whether the application must be woken: since the previous call, an idle reader has got a change, or the replica has been
-    /// loaded or has overflowed.
+    /// loaded, has lost its source or has overflowed.
     pub fn take_notice(&mut self) -> bool {
         take(&mut self.has_notice)
     }
@@ -381,7 +421,7 @@ impl MapReplica {
         self.is_loaded
     }
 
-    /// Return whether the loading has ended because all holders were lost before the copy was complete.
+    /// Return whether the copy is incomplete, and all holders of the whole map have been absent for long. The loading continues.
     pub fn has_lost_source(&self) -> bool {
         self.has_lost_source
     }
@@ -391,9 +431,13 @@ impl MapReplica {
         self.was_last_copy
     }
 
-    pub(crate) fn finish_loading(&mut self, has_lost_source: bool) {
-        self.has_lost_source = has_lost_source;
-        (self.is_loaded, self.has_notice) = (true, true);
+    pub(crate) fn set_lost_source(&mut self, has_lost_source: bool) {
+        self.has_notice |= replace(&mut self.has_lost_source, has_lost_source) != has_lost_source;
+    }
+
+    /// End the loading. An application may call this after [`Self::has_lost_source`], to continue with the entries that have arrived.
+    pub fn finish_loading(&mut self) {
+        (self.is_loaded, self.has_lost_source, self.has_notice) = (true, false, true);
     }
 
     /// Return whether an entry of another member has ever been refused for lack of room.
@@ -404,24 +448,6 @@ impl MapReplica {
     /// Refuse all further local writes.
     pub fn close(&mut self) {
         self.is_closed = true;
-    }
-}
-
-impl Slot {
-    /// Hash the entry, and return the difference to the previous fingerprint.
-    fn refresh_fingerprint(&mut self) -> u64 {
-        let fingerprint = self.entry.fingerprint();
-        fingerprint.wrapping_sub(replace(&mut self.fingerprint, fingerprint))
-    }
-}
-
-impl Bucket {
-    /// Remove the oldest tombstone if there are too many. The choice depends on no local clock, so all replicas keep the same ones.
-    fn evict_tombstone(&mut self) -> Option<Slot> {
-        if self.tombstones.len() <= BUCKET_TOMBSTONES {
-            return None;
-        }
-        self.slots.remove(&self.tombstones.pop_first()?.1)
     }
 }
 
@@ -445,5 +471,57 @@ impl PartialEq for MapHandle {
 impl Default for MapHandle {
     fn default() -> Self {
         Self(Arc::new(Mutex::new(MapReplica::new())))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{NodeId, Rng, Time};
+
+    const TIME: MapTime = MapTime { now: Time::ZERO, unix_micros: 0 };
+
+    fn merged(entries: Vec<MapEntry>, writer: Writer) -> MapReplica {
+        let mut replica = MapReplica::new();
+        replica.add_writer(writer);
+        replica.merge(MapBatch { entries, ages: Vec::new() }, TIME);
+        replica
+    }
+
+    #[test]
+    fn digests_agree_in_any_order_and_with_a_holder_without_leases_although_tombstones_are_evicted() {
+        let (mut rng, writer) = (Rng::new(1), (NodeId::from_bytes([1; 16]), 1));
+        let keys = (0..).map(|number: u32| number.to_string()).filter(|key| bucket_of(hash_key(key)) == 0);
+        let mut entries = Vec::new();
+        for key in keys.take(BUCKET_TOMBSTONES + 200) {
+            let entry = MapEntry::new(rng.bits() % 1_000, &key, Some(b"value")).unwrap();
+            let leased = entry.with_lease(Lease { ttl: None, writer: Some(writer) });
+            entries.push([entry.to_tombstone(), entry.to_expired(), leased][rng.bits() as usize % 3].clone());
+        }
+        let (leased, ended): (Vec<_>, Vec<_>) = entries.iter().cloned().partition(MapEntry::has_value);
+        let permanent = leased.iter().take(50).map(|entry| MapEntry::new(1_000, entry.key(), Some(b"")).unwrap());
+        entries.extend(permanent);
+        entries.extend(ended); // as a repair would bring the tombstones that have room again
+        let mut replica = merged(entries.clone(), writer);
+        let reversed = merged(entries.iter().rev().cloned().collect(), writer);
+        let plain =
+            merged(entries.iter().rev().cloned().map(|entry| entry.to_plain().unwrap_or(entry)).collect(), writer);
+        assert_eq!((replica.key_count(), plain.key_count()), (leased.len(), 50));
+        assert_eq!((replica.root, replica.root_in(MapFormat::Plain)), (reversed.root, plain.root()));
+        replica.remove_writer(writer);
+        assert_eq!((replica.key_count(), replica.root_in(MapFormat::Plain)), (50, plain.root()));
+        assert_eq!(replica.buckets[0].slots.len(), BUCKET_TOMBSTONES + 50);
+        replica.add_writer(writer);
+        replica.merge(MapBatch { entries: reversed.entries(""), ages: Vec::new() }, TIME);
+        assert_eq!(replica.root, reversed.root);
+    }
+
+    #[test]
+    fn ephemeral_entries_follow_a_change_of_the_own_epoch() {
+        let (mut replica, id) = (MapReplica::new(), NodeId::from_bytes([1; 16]));
+        replica.set_own_writer((id, 1));
+        replica.write("key", Some(b"value"), Lifetime { ttl: None, is_ephemeral: true }, TIME).unwrap();
+        replica.set_own_writer((id, 2));
+        assert_eq!(merged(replica.publish(TIME).entries, (id, 2)).get("key").unwrap().value(), b"value");
     }
 }

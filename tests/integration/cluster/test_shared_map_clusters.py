@@ -1,17 +1,22 @@
-"""SharedMap with real sockets and default options: its traffic, a partition of 100 members, and a member of the last release."""
+"""SharedMap with real sockets and default options: its traffic, crashes, bad networks, and members of the last release."""
 
 import secrets
+import signal
 import subprocess
+import sys
 import time
+from ast import literal_eval
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
+from functools import partial
+from typing import Any
 
 import pytest
 
 from harness.networks.host_network import HostNetwork, needs_hosts
 from harness.releases.earlier_release import LAST_RELEASE, earlier_python, missing_history
 from harness.suite.waiting import TIMEOUT_SECONDS, poll_until
-from palaver.core import BlockingCluster
+from palaver.core import BlockingCluster, CapacityError, SharedMap
 
 EARLIER_MEMBER = """
 from palaver.core import BlockingCluster
@@ -26,8 +31,32 @@ assert requests == [b"request"], requests
 assert [event.payload for event in events if hasattr(event, "payload")] == [b"broadcast"], events
 assert not {"BroadcastsLost", "Refused"} & {type(event).__name__ for event in events}, events
 """
+HOLDER = """
+import sys
+from palaver.core import BlockingCluster
+
+with BlockingCluster(seeds=sys.argv[1:]) as cluster:
+    shared = cluster.shared_map(None)
+    for line in sys.stdin:
+        print(repr(eval(line)), flush=True)
+"""
 
 pytestmark = pytest.mark.timeout(1_800)  # a test may have to build the earlier release
+
+
+class Holder:
+    """Process that holds the map as `shared`, and is killed when `stack` ends."""
+
+    def __init__(self, stack: ExitStack, seed: BlockingCluster, python: str = sys.executable) -> None:
+        command = [python, "-I", "-c", HOLDER, seed.address]
+        self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        stack.enter_context(self.process)
+        stack.callback(self.process.kill)
+
+    def evaluate(self, expression: str) -> Any:
+        assert self.process.stdout is not None
+        print(expression, file=self.process.stdin, flush=True)
+        return literal_eval(self.process.stdout.readline())
 
 
 def write_a_megabyte(member: BlockingCluster) -> None:
@@ -54,6 +83,102 @@ def test_a_member_of_the_last_release_is_the_seed_of_holders_and_sees_nothing_of
             ada.request(seed.node_id, b"request", timeout=TIMEOUT_SECONDS)
         earlier.communicate("\n")
     assert earlier.returncode == 0
+
+
+def test_a_holder_of_the_last_release_sees_entries_that_end_as_deleted_and_can_replace_them() -> None:
+    if reason := missing_history():
+        pytest.skip(reason)
+    with BlockingCluster() as ada, ExitStack() as stack:
+        shared = ada.shared_map(TIMEOUT_SECONDS)
+        earlier = Holder(stack, ada, str(earlier_python(LAST_RELEASE)))
+        earlier.evaluate("[shared.set(key, b'old') for key in ('kept', 'ephemeral', 'brief')], cluster.flush(60)")
+        shared.set("timed", b"new", ttl=3_600)
+        with BlockingCluster(seeds=[ada.address]) as ben:
+            own = ben.shared_map(TIMEOUT_SECONDS)
+            assert own.keys() == {"kept", "ephemeral", "brief", "timed"}
+            own.set("ephemeral", b"new", ephemeral=True)
+            own.set("replaced", b"new", ephemeral=True)
+            own.set("brief", b"new", ttl=0.05)
+            assert ben.flush(TIMEOUT_SECONDS) == []
+            poll_until(lambda: earlier.evaluate("list(shared)") == ["kept"])
+            earlier.evaluate("shared.set('replaced', b'later'), cluster.flush(60)")
+            assert shared["ephemeral"] == b"new"
+        poll_until(lambda: shared == {"kept": b"old", "timed": b"new", "replaced": b"later"})
+        assert earlier.evaluate("sorted(shared), cluster.driver.counters()['refused']") == (["kept", "replaced"], 0)
+
+
+@pytest.mark.soak
+@pytest.mark.default_timeouts
+def test_entries_that_end_cause_no_repairs_with_a_holder_of_the_last_release() -> None:
+    def count_streams_in_ten_seconds() -> int:
+        before = member.driver.counters()
+        poll_until(lambda: member.driver.counters()["probes"] >= before["probes"] + 10)
+        return int(member.driver.counters()["streams"] - before["streams"])
+
+    if reason := missing_history():
+        pytest.skip(reason)
+    with BlockingCluster() as member, ExitStack() as stack:
+        shared = member.shared_map(TIMEOUT_SECONDS)
+        earlier = Holder(stack, member, str(earlier_python(LAST_RELEASE)))
+        assert earlier.evaluate("len(shared)") == 0
+        for key in range(1_000):
+            shared.set(f"ephemeral/{key}", b"", ephemeral=True)
+        for key in range(150_000):  # more than the tombstones that a map keeps
+            poll_until(partial(try_to_set_briefly, shared, f"brief/{key}"))
+        poll_until(lambda: count_streams_in_ten_seconds() == 0, seconds=120)
+        assert len(shared) == 1_000 and earlier.evaluate("len(shared), cluster.driver.counters()['refused']") == (0, 0)
+
+
+def try_to_set_briefly(shared: SharedMap, key: str) -> bool:
+    with suppress(CapacityError):
+        shared.set(key, b"", ttl=1)
+        return True
+    return False
+
+
+@pytest.mark.soak
+@pytest.mark.default_timeouts
+def test_a_registry_lists_only_the_living_after_ten_crashes_and_a_paused_writer_returns() -> None:
+    with BlockingCluster() as member, ExitStack() as stack:
+        shared = member.shared_map(TIMEOUT_SECONDS)
+        paused, *crashed = workers = [Holder(stack, member) for _ in range(11)]
+        for index, worker in enumerate(workers):
+            worker.evaluate(f"shared.set('service/{index}', b'', ephemeral=True), shared.set('brief', b'', ttl=5)")
+        poll_until(lambda: len(shared.keys("service/")) == 11)
+        for worker in crashed:
+            worker.process.kill()
+        killed_at = time.monotonic()
+        poll_until(lambda: shared.keys("service/") == {"service/0"})
+        print(f"only the living after {time.monotonic() - killed_at:.1f} s")
+        paused.process.send_signal(signal.SIGSTOP)
+        poll_until(lambda: not shared)
+        assert Holder(stack, member).evaluate("list(shared)") == []
+        paused.process.send_signal(signal.SIGCONT)
+        poll_until(lambda: list(shared) == paused.evaluate("list(shared)") == ["service/0"])
+
+
+@needs_hosts()
+@pytest.mark.soak
+@pytest.mark.default_timeouts
+@pytest.mark.shaped_link
+@pytest.mark.parametrize("queue_ms", [100, 3_000])
+def test_each_copy_over_a_narrow_line_is_whole(queue_ms: int) -> None:
+    secret = secrets.token_hex(32)
+    with closing(HostNetwork()) as network, ExitStack() as stack:
+        network.add(1)
+        network.add_shaped(2).shape(kbit=500, queue_ms=queue_ms)
+        with network.inside(1):
+            holder = stack.enter_context(BlockingCluster(f"{network.address(1)}:0", secret=secret))
+        for key in range(250):
+            holder.shared_map().set(str(key), secrets.token_bytes(1_000))
+        for _ in range(6):
+            began = time.monotonic()
+            with (
+                network.inside(2),
+                BlockingCluster(f"{network.address(2)}:0", seeds=[holder.address], secret=secret) as member,
+            ):
+                assert member.shared_map(timeout=30) == holder.shared_map()
+                print(f"loaded after {time.monotonic() - began:.1f} s")
 
 
 @pytest.mark.soak

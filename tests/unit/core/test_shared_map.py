@@ -4,9 +4,11 @@ import asyncio
 import copy
 import subprocess
 import sys
+import tracemalloc
 from collections.abc import AsyncIterator, Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack
+from functools import partial
 from typing import Any
 
 import pytest
@@ -112,7 +114,7 @@ async def test_a_member_that_has_not_joined_gets_an_error_instead_of_an_empty_ma
 
 
 @pytest.mark.soak
-async def test_the_loss_of_the_last_holder_during_a_copy_raises_before_the_rest_is_returned(join: Join) -> None:
+async def test_the_loss_of_the_last_holder_during_a_copy_raises_until_a_part_is_accepted(join: Join) -> None:
     ada, first = await join()
     for key in range(255):
         first.set(str(key), LARGEST)
@@ -121,9 +123,74 @@ async def test_the_loss_of_the_last_holder_during_a_copy_raises_before_the_rest_
         while not len(replica):  # any pause could outlast the copy
             pass
         ada.driver.close()
-        with pytest.raises(TimeoutError, match="may lack entries"):
-            await ben.shared_map(None)
-        assert 0 < len(await ben.shared_map()) < 255
+        with pytest.raises(TimeoutError, match="has not been loaded"):
+            await ben.shared_map(8, accept_partial=True)
+        for _ in range(2):
+            with pytest.raises(TimeoutError, match=r"incomplete.*accept_partial"):
+                await ben.shared_map(None)
+        shared = await ben.shared_map(accept_partial=True)
+        assert 0 < len(shared) < 255 and await ben.shared_map() is shared
+
+
+async def test_reads_of_a_prefix_equal_those_of_a_filtered_dict(join: Join) -> None:
+    _, shared = await join()
+    keys = ["", "a", "a/", "a/1", "a/ä", "a0", "b", "a\ud7ff", "a\ue000", "a\U0010ffff", "a\U0010ffffz", "\U0010ffff"]
+    for key in [*keys, "a/deleted"]:
+        shared.set(key, key.encode())
+    shared.delete("a/deleted")
+    for prefix in [*keys, "missing"]:
+        expected = {key: key.encode() for key in keys if key.startswith(prefix)}
+        assert shared.items(prefix) == expected.items() and shared.keys(prefix=prefix) == expected.keys()
+        assert [key for key in keys if key in shared.keys(prefix)] == list(expected)
+        assert sorted(shared.values(prefix)) == sorted(expected.values())
+        assert len(shared.values(prefix)) == len(expected) and (b"b" in shared.values(prefix)) == ("b" in expected)
+    view, values = shared.keys("b"), shared.values("b")
+    shared.set("b2", b"")
+    assert (view - {"b"}, list(values)) == ({"b2"}, [b"b"])
+    assert (shared.get("", b"default"), shared.get("missing", b"default")) == (b"", b"default")
+
+
+async def test_reading_keys_copies_no_value(join: Join) -> None:
+    _, shared = await join()
+    shared.set("key", LARGEST)
+    tracemalloc.start()
+    try:
+        assert "key" in shared and list(shared) == list(shared.keys("k")) == ["key"] and not shared.items("other")
+        assert tracemalloc.get_traced_memory()[1] < len(LARGEST)
+    finally:
+        tracemalloc.stop()
+
+
+async def test_a_reader_of_a_prefix_sees_entries_end_with_their_writer_and_expire(join: Join) -> None:
+    ada, first = await join()
+    ben, second = await join(ada)
+    second.set("other", b"")
+    second.set("service/ben", b"up", ephemeral=True)
+    assert await ben.flush(TIMEOUT_SECONDS) == []
+    changes = first.changes("service/")
+    assert await anext(changes) == ("service/ben", b"up")
+    second.set("other", b"changed")
+    assert await ben.leave()
+    assert await anext(changes) == ("service/ben", None)
+    first.set("service/brief", b"1", ttl=TIMEOUT_SECONDS)
+    assert await anext(changes) == ("service/brief", b"1")
+    first.set("service/brief", b"1", ttl=0.05)
+    assert await anext(changes) == ("service/brief", None)
+    assert first == {"other": b"changed"}
+
+
+async def test_an_entry_expires_in_the_copy_of_a_member_that_has_stopped(join: Join) -> None:
+    member, shared = await join()
+    shared.set("key", b"", ttl=0.05)
+    member.driver.close()
+    await wait_until(lambda: not shared)
+
+
+async def test_the_last_holder_loses_nothing_if_all_entries_are_ephemeral(join: Join) -> None:
+    ada, first = await join()
+    ben, _ = await join(ada)
+    first.set("ada", b"", ephemeral=True)
+    assert await ben.leave() and await ada.leave()
 
 
 async def test_a_waiting_reader_gets_own_and_remote_changes_also_after_a_cancelled_wait(join: Join) -> None:
@@ -191,6 +258,12 @@ async def test_wrong_uses_of_the_map_name_their_cause_and_change_nothing(join: J
         (shared.set, ("k" * 1_025, b""), ArgumentError, "a key must have at most 1024"),
         (shared.set, ("key", LARGEST + b"x"), ArgumentError, "a value must have at most 65536"),
         (shared.set, ("key", None), TypeError, "must be bytes"),
+        (partial(shared.set, ttl=0), ("key", b""), ArgumentError, "ttl"),
+        (partial(shared.set, ttl=float("nan")), ("key", b""), ArgumentError, "ttl"),
+        (partial(shared.set, ttl=1e9), ("key", b""), ArgumentError, "ttl"),
+        (partial(shared.set, ttl="1"), ("key", b""), TypeError, "number"),
+        (partial(shared.set, ephemeral="no"), ("key", b""), TypeError, "bool"),
+        *((read, (b"k",), TypeError, "str") for read in (shared.keys, shared.values, shared.items, shared.changes)),
         (shared.delete, (1,), TypeError, "not int"),
         (SharedMap, (member,), TypeError, "shared_map"),
         (copy.copy, (shared,), TypeError, "items"),

@@ -278,6 +278,7 @@ impl Engine {
         if let Some(seconds) = self.advance_clock(moment) {
             self.health.record_failures(1);
             self.output.events.push(Event::Paused(seconds));
+            self.resume_map();
             if let Some(before) = clock {
                 self.record_moved_heartbeats(&before);
             }
@@ -331,6 +332,7 @@ impl Engine {
             Timer::Requests => self.check_requests(),
             Timer::MapRound => self.run_map_round(),
             Timer::MapPush => self.push_map_and_pause(),
+            Timer::MapExpiry => self.handle_map_expiry(),
             Timer::MapRepair(request) => self.retry_map_repair(request),
             Timer::PublishTags => self.publish_tags(),
             Timer::FetchTags => self.fetch_tags(),

@@ -11,6 +11,7 @@ use super::Engine;
 use super::map_wire::MapMessage;
 use super::packets::Transport;
 use super::shared_map::{MapPeer, RETRY_INTERVAL};
+use crate::map_entry::MapFormat;
 use crate::{NodeId, Time};
 
 /// Time after its start for which a member that founds a cluster waits to be found, in seconds: three greetings of a vacant address.
@@ -104,7 +105,7 @@ impl Engine {
     /// Return whether this node is leaving with entries that no other holder has confirmed, although it has known one.
     fn owes_map_handover(&self) -> bool {
         let Handover { begun_at, has_known_holder, is_confirmed, .. } = self.map.handover;
-        begun_at.is_some() && has_known_holder && !is_confirmed && self.replica().key_count() > 0
+        begun_at.is_some() && has_known_holder && !is_confirmed && self.replica().has_lasting_entries()
     }
 
     /// Return whether the handover is incomplete, and can still succeed.
@@ -152,7 +153,11 @@ impl Engine {
     }
 
     fn appoint_heirs(&mut self, count: usize) -> Vec<NodeId> {
-        let candidates: Vec<_> = self.staying_holders().filter(|(_, peer)| !peer.is_heir).map(|(id, _)| id).collect();
+        // A holder that knows no leases would confirm the map without the entries that expire.
+        let knows_leases = |id: &NodeId| self.map_format(id) == MapFormat::Leases;
+        let needs_leases = self.replica().has_deadlines() && self.staying_holders().any(|(id, _)| knows_leases(&id));
+        let others = self.staying_holders().filter(|(_, peer)| !peer.is_heir).map(|(id, _)| id);
+        let candidates: Vec<_> = others.filter(|id| !needs_leases || knows_leases(id)).collect();
         let heirs = self.target_rng.sample(&candidates, count);
         for id in &heirs {
             self.map.peers.entry(*id).and_modify(|peer| peer.is_heir = true);

@@ -11,7 +11,7 @@ use super::Engine;
 use super::map_wire::{MapHeader, MapMessage};
 use super::packets::Transport;
 use super::timers::Timer;
-use crate::map_entry::{KeyHash, MapBatch};
+use crate::map_entry::{KeyHash, MapBatch, MapFormat};
 use crate::map_replica::{BucketSet, MergeOutcome};
 use crate::{NodeId, Time};
 
@@ -49,6 +49,8 @@ pub(super) struct Repairs {
     current: Option<Repair>,
     /// Sources that wait for their turn, with their roots.
     queued: VecDeque<(NodeId, u64)>,
+    /// Whether a writer has arrived or returned since the latest sums, so that earlier pages may have lost its ephemeral entries.
+    pub(super) has_new_writer: bool,
 }
 
 impl Repairs {
@@ -74,9 +76,9 @@ impl Engine {
     }
 
     fn start_map_repair(&mut self) {
-        let own_root = self.replica().root();
+        let own_roots = [MapFormat::Plain, MapFormat::Leases].map(|format| self.replica().root_in(format));
         let repairs = &mut self.map.repairs;
-        repairs.queued.retain(|(_, root)| *root != own_root);
+        repairs.queued.retain(|(_, root)| !own_roots.contains(root));
         if repairs.current.as_ref().is_none_or(|repair| repair.attempts > MAX_ATTEMPTS.0)
             && let Some((source, _)) = repairs.queued.pop_front()
             && repairs.current.as_ref().is_none_or(|repair| repair.source != source)
@@ -107,11 +109,11 @@ impl Engine {
             repair.last_tcp_attempt = self.clock.now;
         }
         let id = repair.request;
-        let request = repair.difference.map_or(MapMessage::SumsRequest { id }, |(_, buckets)| {
+        let request = repair.difference.map_or(MapMessage::SumsRequest { id }, |(header, buckets)| {
             let replica = self.replica();
-            let mut own = replica.scan(buckets, repair.next..=KeyHash::MAX);
+            let mut own = replica.scan(buckets, repair.next..=KeyHash::MAX, header.format);
             let listed = own.by_ref().take(page_limits(repair.transport).0);
-            let known = listed.map(|(_, slot)| slot.fingerprint).collect();
+            let known = listed.map(|(_, slot)| slot.fingerprint[header.format]).collect();
             let last = own.next().map_or(KeyHash::MAX, |(hash, ..)| hash - 1);
             MapMessage::PageRequest { id, buckets, range: repair.next..=last, known }
         });
@@ -141,7 +143,8 @@ impl Engine {
         transport: Transport,
     ) {
         let Some(mut repair) = self.map.repairs.take_answered(sender, id) else { return };
-        let buckets = self.replica().differing_buckets(sums);
+        let buckets = self.replica().differing_buckets(sums, header.format);
+        self.map.repairs.has_new_writer = false;
         repair.difference = Some((header, buckets));
         if buckets == BucketSet::default() {
             self.finish_map_repair(&repair);
@@ -156,14 +159,15 @@ impl Engine {
         buckets: BucketSet,
         range: RangeInclusive<KeyHash>,
         mut known: Vec<u64>,
+        format: MapFormat,
         transport: Transport,
     ) -> (KeyHash, MapBatch) {
         self.push_map(); // an unpublished write in the page would make the receiver differ from all other holders
         known.sort_unstable();
         let (mut entries, mut size, mut last) = (Vec::new(), 0, *range.end());
         let mut replica = self.replica();
-        for (hash, slot) in replica.scan(buckets, range) {
-            if known.binary_search(&slot.fingerprint).is_err() {
+        for (hash, slot) in replica.scan(buckets, range, format) {
+            if known.binary_search(&slot.fingerprint[format]).is_err() {
                 size += slot.entry.as_bytes().len();
                 entries.push((slot.entry.clone(), slot.written));
                 if size >= page_limits(transport).1 {
@@ -196,7 +200,12 @@ impl Engine {
     /// Confirm the source's pushes, pass any news on, and turn to the next source.
     fn finish_map_repair(&mut self, repair: &Repair) {
         if let Some((header, _)) = repair.difference {
-            self.map.has_copy |= header.is_loaded;
+            if self.map.repairs.has_new_writer && self.map.loading.is_some() {
+                return self.continue_map_repair(Repair { attempts: 0, difference: None, next: 0, ..*repair });
+            }
+            if header.is_loaded {
+                self.record_map_copy(&repair.source);
+            }
             self.map.repairs.queued.retain(|(_, root)| *root != header.root);
             if !repair.outcome.has_overflowed
                 && let Some(peer) = self.map.peers.get_mut(&repair.source)

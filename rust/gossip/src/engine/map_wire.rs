@@ -24,7 +24,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
 
-use crate::map_entry::{KeyHash, MapBatch, MapEntry};
+use crate::map_entry::{KeyHash, MapBatch, MapEntry, MapFormat};
 use crate::map_replica::{BUCKETS, BucketSet};
 use crate::{Error, NodeId};
 
@@ -47,6 +47,10 @@ pub(super) struct MapHeader {
     /// Whether the sender has a fixed address and no seeds.
     pub(super) is_founder: bool,
     pub(super) is_leaving: bool,
+    /// Format of the message's entries and digests. The flag is set unless the sender or the receiver knows no leases.
+    pub(super) format: MapFormat,
+    /// Whether the sender's copy is incomplete, and no member that it can reach could complete the copy.
+    pub(super) has_lost_source: bool,
     pub(super) root: u64,
     /// Number of the sender's pushes.
     pub(super) pushes: u64,
@@ -92,14 +96,17 @@ fn write_numbers(out: &mut Vec<u8>, numbers: &[u64]) {
 }
 
 /// Append entries to the message in `out`, and flag any ages in its header.
-fn write_entries(out: &mut Vec<u8>, batch: &MapBatch) {
+fn write_entries(out: &mut Vec<u8>, batch: &MapBatch, format: MapFormat) {
     out.reserve(encoded_size(batch));
     if !batch.ages.is_empty() {
         out[1] |= HAS_AGES;
         write_numbers(out, &[batch.ages.len() as u64]);
         write_numbers(out, &batch.ages);
     }
-    batch.entries.iter().for_each(|entry| out.extend_from_slice(entry.as_bytes()));
+    for entry in &batch.entries {
+        let plain = if format == MapFormat::Plain { entry.to_plain() } else { None };
+        out.extend_from_slice(plain.as_ref().unwrap_or(entry).as_bytes());
+    }
 }
 
 fn read_entries(bytes: &mut &[u8], flags: u8) -> Result<MapBatch, Error> {
@@ -131,12 +138,19 @@ impl MapMessage {
 
     pub(super) fn encode(&self, header: MapHeader) -> Vec<u8> {
         let mut out = Vec::with_capacity(256);
-        let flags = [header.is_loaded, header.reads_ages, header.is_founder, header.is_leaving];
+        let flags = [
+            header.is_loaded,
+            header.reads_ages,
+            header.is_founder,
+            header.is_leaving,
+            header.format == MapFormat::Leases,
+            header.has_lost_source,
+        ];
         out.extend([self.kind(), flags.into_iter().rfold(0, |bits, flag| bits << 1 | u8::from(flag))]);
         write_numbers(&mut out, &[header.root, header.pushes, header.received]);
         match self {
             Self::Closed | Self::Compare | Self::Root | Self::ReceiptRequest | Self::Receipt => {}
-            Self::Push(entries) => write_entries(&mut out, entries),
+            Self::Push(entries) => write_entries(&mut out, entries, header.format),
             Self::SumsRequest { id } => out.extend(id.to_le_bytes()),
             Self::Sums { id, sums } => {
                 out.extend(id.to_le_bytes());
@@ -152,7 +166,7 @@ impl MapMessage {
             Self::Page { id, last, entries } => {
                 out.extend(id.to_le_bytes());
                 out.extend(last.to_le_bytes());
-                write_entries(&mut out, entries);
+                write_entries(&mut out, entries, header.format);
             }
             Self::Search { founder, seconds } => {
                 out.extend(founder.as_bytes());
@@ -187,8 +201,23 @@ impl MapMessage {
             10 => Self::Search { founder: NodeId::from_bytes(read(rest)?), seconds: read_number(rest)? },
             _ => return Err(Error::Decode("a message of the shared map has an unknown kind")),
         };
-        let [is_loaded, reads_ages, is_founder, is_leaving] = [1, 2, 4, 8].map(|bit| flags & bit != 0);
-        Ok((MapHeader { is_loaded, reads_ages, is_founder, is_leaving, root, pushes, received }, message))
+        let [is_loaded, reads_ages, is_founder, is_leaving, has_leases, has_lost_source] =
+            [1, 2, 4, 8, 16, 32].map(|bit| flags & bit != 0);
+        let format = if has_leases { MapFormat::Leases } else { MapFormat::Plain };
+        Ok((
+            MapHeader {
+                is_loaded,
+                reads_ages,
+                is_founder,
+                is_leaving,
+                format,
+                has_lost_source,
+                root,
+                pushes,
+                received,
+            },
+            message,
+        ))
     }
 }
 
@@ -230,13 +259,24 @@ impl Reassembly {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::map_entry::Lease;
     use crate::{MapHandle, MapTime, Time};
 
     #[test]
     fn every_map_message_round_trips_and_damage_never_panics() {
-        let header =
-            MapHeader { is_loaded: true, is_founder: true, root: 1, pushes: 2, received: 3, ..MapHeader::default() };
-        let entries = vec![MapEntry::new(4, "käy", Some(b"value")).unwrap(), MapEntry::new(5, "", None).unwrap()];
+        let format = MapFormat::Leases;
+        let header = MapHeader {
+            is_loaded: true,
+            is_founder: true,
+            format,
+            root: 1,
+            pushes: 2,
+            received: 3,
+            ..MapHeader::default()
+        };
+        let entry = MapEntry::new(4, "käy", Some(b"value")).unwrap();
+        let leased = entry.with_lease(Lease { ttl: Some(u64::MAX), writer: None });
+        let entries = vec![leased, entry.to_expired(), entry, MapEntry::new(5, "", None).unwrap()];
         let time = MapTime { now: Time::ZERO, unix_micros: 0 };
         let messages = [
             MapMessage::Closed,
@@ -244,7 +284,7 @@ mod tests {
             MapMessage::Root,
             MapMessage::ReceiptRequest,
             MapMessage::Receipt,
-            MapMessage::Push(MapBatch { entries: entries.clone(), ages: vec![12, u64::MAX] }),
+            MapMessage::Push(MapBatch { entries: entries.clone(), ages: vec![12, 13, 14, u64::MAX] }),
             MapMessage::SumsRequest { id: 6 },
             MapMessage::Sums { id: 6, sums: vec![7; BUCKETS] },
             MapMessage::PageRequest { id: 6, buckets: [255; 32], range: 8..=9, known: vec![10, 11] },
@@ -262,12 +302,12 @@ mod tests {
                 match MapMessage::decode(&damaged) {
                     Ok((_, MapMessage::Push(entries))) => assert!(!replica.merge(entries, time).has_overflowed),
                     Ok((_, MapMessage::PageRequest { buckets, range, .. })) => {
-                        assert!(replica.scan(buckets, range.clone()).all(|(hash, ..)| range.contains(&hash)));
+                        assert!(replica.scan(buckets, range.clone(), format).all(|(hash, ..)| range.contains(&hash)));
                     }
                     _ => {}
                 }
             }
         }
-        assert!(replica.entries().iter().all(|entry| replica.get(entry.key()).as_ref() == Some(entry)));
+        assert!(replica.entries("").iter().all(|entry| replica.get(entry.key()).as_ref() == Some(entry)));
     }
 }

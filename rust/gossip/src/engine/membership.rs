@@ -190,6 +190,7 @@ impl Engine {
             // This node's own verdicts change no record.
             self.update_streams(id);
             self.update_subscription(id);
+            self.update_map_writer(id);
         }
         let changes: Vec<MemberChange> = changed
             .into_iter()

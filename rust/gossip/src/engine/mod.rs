@@ -61,6 +61,7 @@ mod local_knowledge;
 mod log_rounds;
 mod machine;
 mod map_handover;
+mod map_loading;
 mod map_repair;
 mod map_wire;
 mod member_cursor;

@@ -4,19 +4,20 @@
 //! whatever is missing from any holder. docs/internals/shared-map.md explains the protocol.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::mem::take;
+use std::mem::{replace, take};
 use std::sync::MutexGuard;
 
 use super::Engine;
 use super::links::OVERHEAD;
 use super::map_handover::Handover;
+use super::map_loading::Loading;
 use super::map_repair::Repairs;
 use super::map_wire::{FRAGMENT, MapHeader, MapMessage, Reassembly, encoded_size, fragments};
 use super::packets::Transport;
 use super::routes::Route;
 use super::timers::{Alarm, Timer};
 use super::wire::Message;
-use crate::map_entry::MapBatch;
+use crate::map_entry::{MapBatch, MapFormat, Writer};
 use crate::map_replica::MergeOutcome;
 use crate::{Error, MapHandle, MapReplica, MapTime, NodeId, Time};
 
@@ -26,8 +27,8 @@ const ROUND_INTERVAL: f64 = 2.0;
 pub(super) const RETRY_INTERVAL: f64 = 0.25;
 /// Maximum number of members that one round asks whether they are holders, so that the answers fit into the socket's buffer.
 const QUESTIONS_PER_ROUND: usize = 128;
-/// Time after which a loading replica that has a copy stops waiting for silent members, in seconds.
-const SILENCE_TIMEOUT: f64 = 1.0;
+/// Shortest interval between two timers of expiry, in seconds, so that many entries do not wake the node once each.
+const EXPIRY_INTERVAL: f64 = 0.01;
 /// Shortest and longest pause after a push, in seconds. The pause doubles while writes continue, since packets cost far more than entries.
 const PUSH_PAUSE: (f64, f64) = (0.005, 1.0);
 /// Limit of the pause after a push for each member that is writing, in seconds.
@@ -42,13 +43,17 @@ const MAP_TOO_OLD: &str = "it holds the shared map of Palaver 0.7, whose entries
 #[derive(Debug, Clone, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "they occur in any combination")]
 pub(super) struct MapPeer {
-    epoch: u64,
+    pub(super) epoch: u64,
     pub(super) is_holder: bool,
+    /// Whether the replica accepts the member's ephemeral entries: the member has sent a message since it was last unreachable.
+    is_present: bool,
+    format: MapFormat,
     pub(super) is_founder: bool,
     pub(super) is_leaving: bool,
     /// Whether this node has asked the member to confirm the whole map: see [`super::map_handover`].
     pub(super) is_heir: bool,
-    is_loaded: bool,
+    pub(super) is_loaded: bool,
+    has_lost_source: bool,
     /// Whether the member has asked this node for entries.
     has_fetched: bool,
     /// Number of the member's pushes whose entries this node has.
@@ -60,6 +65,12 @@ pub(super) struct MapPeer {
     route: Route,
 }
 
+impl MapPeer {
+    fn format(&self) -> MapFormat {
+        if self.is_holder { self.format } else { MapFormat::Leases }
+    }
+}
+
 /// State of the replication, which stays empty unless the application opens the map.
 #[derive(Debug, Clone, Default)]
 pub(super) struct MapReplication {
@@ -67,15 +78,11 @@ pub(super) struct MapReplication {
     pub(super) peers: BTreeMap<NodeId, MapPeer>,
     pub(super) repairs: Repairs,
     pub(super) handover: Handover,
-    /// Time at which the map was opened, until the replica is loaded.
-    loading_since: Option<Time>,
-    /// Whether the replica has had all entries of a loaded holder.
-    pub(super) has_copy: bool,
-    /// Whether any loaded holder has answered. If the loading ends without a copy nevertheless, entries may be missing.
-    has_met_source: bool,
+    pub(super) loading: Option<Loading>,
     /// Questions since the latest round that have got no answer. The next round repeats them over TCP and through a relay.
     unanswered: BTreeMap<NodeId, MapMessage>,
     round_alarm: Alarm,
+    expiry_alarm: Alarm,
     last_round: Time,
     pushes: u64,
     /// Number of pushes that the latest flush waits for.
@@ -96,10 +103,58 @@ impl Engine {
         if self.map.replica.is_none() {
             self.map.replica = Some(replica);
             self.map.handover.has_fixed_address = has_fixed_address;
-            self.map.loading_since = Some(self.clock.now);
+            self.map.loading = Some(Loading::new(self.clock.now));
+            self.update_own_map_writer();
             self.schedule_map_round(0.0);
         }
         Ok(())
+    }
+
+    /// Pass this node's epoch to the replica, if the map is open.
+    pub(super) fn update_own_map_writer(&self) {
+        if self.map.replica.is_some() {
+            self.replica().set_own_writer((self.id, self.identity.incarnation));
+        }
+    }
+
+    pub(super) fn is_living_writer(&self, (id, epoch): Writer) -> bool {
+        self.contacts.get(&id).is_some_and(|contact| contact.epoch == epoch) && self.is_awaited(&id)
+    }
+
+    /// End the ephemeral entries of a member that has become unreachable, has left or has restarted. Ask a returning holder for its own.
+    pub(super) fn update_map_writer(&mut self, id: &NodeId) {
+        let Some(&MapPeer { epoch, is_holder, is_present, .. }) = self.map.peers.get(id) else { return };
+        let is_living = self.is_living_writer((*id, epoch));
+        if is_present && !is_living {
+            self.map.peers.entry(*id).and_modify(|peer| peer.is_present = false);
+            self.replica().remove_writer((*id, epoch));
+        } else if is_holder && is_living && !is_present {
+            self.schedule_map_round(RETRY_INTERVAL);
+        }
+    }
+
+    /// End the entries that are older than their time to live, and set a timer for the next one.
+    fn expire_map(&mut self) {
+        let Some(seconds) = self.replica().expire(self.map_time()) else { return };
+        let seconds = seconds.max(EXPIRY_INTERVAL);
+        // A later deadline is found by a round, so that superseded timers do not pile up.
+        if seconds <= ROUND_INTERVAL && self.map.expiry_alarm.advance_to(self.clock.after(seconds)) {
+            self.schedule(seconds, Timer::MapExpiry);
+        }
+    }
+
+    pub(super) fn handle_map_expiry(&mut self) {
+        if self.map.expiry_alarm.rings(self.clock.now) {
+            self.expire_map();
+            self.request_map_push();
+        }
+    }
+
+    /// Catch up after a stall of this process, during which entries have aged and timers have not.
+    pub(super) fn resume_map(&mut self) {
+        if self.map.replica.is_some() {
+            self.schedule_map_round(0.0);
+        }
     }
 
     /// Return the replica. Only a holder has timers and peers of the map, and handles its messages.
@@ -118,10 +173,13 @@ impl Engine {
     pub(super) fn merge_map(&mut self, batch: MapBatch) -> MergeOutcome {
         let has_ages = !batch.ages.is_empty();
         let outcome = self.replica().merge(batch, self.map_time());
-        if has_ages && self.leaving.has_begun() {
-            self.push_map();
-        } else if has_ages {
-            self.request_map_push();
+        if has_ages {
+            self.expire_map();
+            if self.leaving.has_begun() {
+                self.push_map();
+            } else {
+                self.request_map_push();
+            }
         }
         outcome
     }
@@ -132,13 +190,18 @@ impl Engine {
         self.map.peers.get(id).filter(|peer| peer.epoch == epoch)
     }
 
+    /// Return the format of the messages to a member. A member that has not answered yet gets no entries, so a wrong guess does no harm.
+    pub(super) fn map_format(&self, id: &NodeId) -> MapFormat {
+        self.map_peer(id).map_or(MapFormat::Leases, MapPeer::format)
+    }
+
     /// Iterate over the holders that are alive or unreachable.
     pub(super) fn holders(&self) -> impl Iterator<Item = (NodeId, &MapPeer)> {
         let members = self.map.peers.keys().filter(|id| self.peers.ids().binary_search(id).is_ok());
         members.filter_map(|id| Some((*id, self.map_peer(id).filter(|peer| peer.is_holder)?)))
     }
 
-    fn living_holders(&self) -> Vec<NodeId> {
+    pub(super) fn living_holders(&self) -> Vec<NodeId> {
         self.holders().map(|(id, _)| id).filter(|id| self.is_awaited(id)).collect()
     }
 
@@ -154,7 +217,7 @@ impl Engine {
         }
     }
 
-    /// Compare roots with a random holder and with new members, and repeat the questions that have got no answer.
+    /// Compare roots with a random holder and with new or returning members, and repeat the questions that have got no answer.
     pub(super) fn run_map_round(&mut self) {
         let now = self.clock.now;
         if !self.map.round_alarm.rings(now) || self.leaving.is_leaving() {
@@ -162,14 +225,19 @@ impl Engine {
         }
         self.replica().age_deletions(now.since(self.map.last_round));
         self.map.last_round = now;
-        self.map.peers.retain(|id, _| self.peers.ids().binary_search(id).is_ok());
+        self.expire_map();
+        // A writer that has just departed is kept until the report of the view has ended its entries.
+        self.map.peers.retain(|id, peer| peer.is_present || self.peers.ids().binary_search(id).is_ok());
         for (id, question) in take(&mut self.map.unanswered) {
             self.send_map_by(Route::Direct, &id, &question, Transport::Tcp);
             if let Some(relay @ Route::Relay(_)) = self.candidate_routes(&id).pop() {
                 self.send_map_by(relay, &id, &question, Transport::Udp);
             }
         }
-        let (holders, unknown) = (self.living_holders(), self.possible_holders().collect::<Vec<_>>());
+        let returning = self.holders().filter(|(id, peer)| !peer.is_present && self.is_awaited(id)).map(|(id, _)| id);
+        let unknown: Vec<_> = self.possible_holders().chain(returning).collect();
+        let sources: Vec<_> = self.map_sources().collect();
+        let holders = if sources.is_empty() { self.living_holders() } else { sources };
         for id in [self.target_rng.sample(&holders, 1), self.target_rng.sample(&unknown, QUESTIONS_PER_ROUND)].concat()
         {
             self.ask_about_map(id, MapMessage::Compare, Transport::Udp);
@@ -180,26 +248,7 @@ impl Engine {
             self.complete_flushes();
         }
         self.check_map_loaded();
-        self.schedule_map_round(if self.map.loading_since.is_some() { RETRY_INTERVAL } else { ROUND_INTERVAL });
-    }
-
-    /// End the loading once the replica has a copy, or no living member can have one.
-    fn check_map_loaded(&mut self) {
-        let Some(since) = self.map.loading_since else { return };
-        let have_all_answered = self.possible_holders().next().is_none();
-        let is_loaded = if self.map.has_copy {
-            self.map.repairs.is_idle() && (have_all_answered || self.clock.now.since(since) >= SILENCE_TIMEOUT)
-        } else {
-            let has_joined = !self.awaits_join() && !self.is_shut_out() && !self.awaits_former_cluster();
-            has_joined && have_all_answered && !self.holders().any(|(id, peer)| peer.is_loaded && self.is_awaited(&id))
-        };
-        if is_loaded {
-            self.map.loading_since = None;
-            self.replica().finish_loading(self.map.has_met_source && !self.map.has_copy);
-            for id in self.living_holders() {
-                self.send_map(&id, &MapMessage::Receipt, Transport::Udp); // a flush waits for a holder that is loading
-            }
-        }
+        self.schedule_map_round(if self.map.loading.is_some() { RETRY_INTERVAL } else { ROUND_INTERVAL });
     }
 
     /// Push the application's writes now, unless the pause after the previous push still lasts.
@@ -217,6 +266,7 @@ impl Engine {
         let has_pushed = self.push_map();
         self.replica().is_push_scheduled = has_pushed;
         if has_pushed {
+            self.expire_map();
             let writers = 1 + self.map.peers.values().filter(|peer| peer.last_push.is_some_and(is_recent)).count();
             self.map.push_pause = pause.min(PAUSE_PER_WRITER * writers as f64).clamp(PUSH_PAUSE.0, PUSH_PAUSE.1);
             self.schedule(self.map.push_pause, Timer::MapPush);
@@ -269,9 +319,11 @@ impl Engine {
     /// Iterate over the holders that have not confirmed the first `pushes` of this node, or depend on this node for their first copy.
     pub(super) fn map_debtors(&self, pushes: u64) -> impl Iterator<Item = NodeId> {
         let is_source =
-            self.map.replica.is_some() && self.map.loading_since.is_none() && self.replica().key_count() > 0;
+            self.map.replica.is_some() && self.map.loading.is_none() && self.replica().has_lasting_entries();
         let is_only_source = !self.holders().any(|(id, peer)| peer.is_loaded && self.is_awaited(&id));
-        let is_copying = move |peer: &MapPeer| is_source && !peer.is_loaded && (peer.has_fetched || is_only_source);
+        let is_copying = move |peer: &MapPeer| {
+            is_source && !peer.is_loaded && !peer.has_lost_source && (peer.has_fetched || is_only_source)
+        };
         self.holders().filter(move |(_, peer)| peer.confirmed < pushes || is_copying(peer)).map(|(id, _)| id)
     }
 
@@ -297,15 +349,19 @@ impl Engine {
     fn send_map_by(&mut self, route: Route, to: &NodeId, message: &MapMessage, transport: Transport) {
         let peer = self.map_peer(to);
         let received = peer.map(|peer| peer.received);
+        let (format, replica) = (peer.map_or(MapFormat::Leases, MapPeer::format), self.replica());
         let header = MapHeader {
-            is_loaded: self.map.loading_since.is_none(),
+            is_loaded: self.map.loading.is_none(),
             reads_ages: true,
             is_founder: self.is_map_founder(),
             is_leaving: self.leaving.has_begun(),
-            root: self.replica().root(),
+            format,
+            has_lost_source: replica.has_lost_source(),
+            root: replica.root_in(format),
             pushes: self.map.pushes + u64::from(peer.is_some_and(|peer| peer.is_heir)),
             received: received.unwrap_or(0),
         };
+        drop(replica);
         let payload = message.encode(header);
         let room = self.config.packet_bytes - 2 * OVERHEAD; // a relayed packet is wrapped in another
         if transport != Transport::Udp || payload.len() <= room {
@@ -363,25 +419,37 @@ impl Engine {
         Ok(())
     }
 
-    /// Record the state of a member, which has no header unless it is a holder. All fields only grow, so messages may arrive in any order.
+    /// Record the state of a member, which has no header unless it is a holder. The counters only grow, so messages may arrive in any order.
     fn record_map_header(&mut self, sender: &NodeId, epoch: u64, header: Option<MapHeader>) {
-        let root = self.replica().root();
-        let peer = self.map.peers.entry(*sender).or_default();
-        if peer.epoch != epoch {
-            *peer = MapPeer { epoch, ..MapPeer::default() };
+        if self.map.peers.get(sender).is_none_or(|peer| peer.epoch != epoch) {
+            self.update_map_writer(sender); // the entries of an earlier start
+            self.map.peers.insert(*sender, MapPeer { epoch, ..MapPeer::default() });
         }
         let Some(header) = header else { return };
-        peer.is_holder = true;
+        let is_covered = self.replica().covers(header.root);
+        let has_arrived = !self.map.peers[sender].is_present && self.is_awaited(sender);
+        let peer = self.map.peers.entry(*sender).or_default();
+        let is_new = !replace(&mut peer.is_holder, true);
+        (peer.format, peer.has_lost_source) = (header.format, header.has_lost_source);
+        peer.is_present |= has_arrived;
         peer.is_founder |= header.is_founder;
         peer.is_leaving |= header.is_leaving;
         self.map.handover.has_known_holder = true;
         self.map.handover.is_confirmed |= peer.is_heir && !header.is_leaving && header.received > self.map.pushes;
         peer.is_loaded |= header.is_loaded;
-        self.map.has_met_source |= header.is_loaded;
         peer.confirmed = peer.confirmed.max(header.received);
-        if header.root == root {
+        if is_covered {
             peer.received = peer.received.max(header.pushes);
-            self.map.has_copy |= header.is_loaded;
+        }
+        if has_arrived {
+            self.replica().add_writer((*sender, epoch));
+            self.map.repairs.has_new_writer = true;
+        }
+        if header.is_loaded && self.map.loading.is_some() {
+            self.record_map_source((*sender, epoch), is_new);
+            if is_covered {
+                self.record_map_copy(sender);
+            }
         }
     }
 
@@ -402,12 +470,12 @@ impl Engine {
             MapMessage::Push(entries) => self.handle_map_push(sender, header, entries),
             MapMessage::SumsRequest { id } => {
                 self.map.peers.entry(*sender).and_modify(|peer| peer.has_fetched = true);
-                let sums = self.replica().sums();
+                let sums = self.replica().sums(header.format);
                 self.send_map(sender, &MapMessage::Sums { id, sums }, transport);
             }
             MapMessage::Sums { id, sums } => self.handle_map_sums(sender, id, header, &sums, transport),
             MapMessage::PageRequest { id, buckets, range, known } => {
-                let (last, entries) = self.collect_map_page(buckets, range, known, transport);
+                let (last, entries) = self.collect_map_page(buckets, range, known, header.format, transport);
                 self.send_map(sender, &MapMessage::Page { id, last, entries }, transport);
             }
             MapMessage::Page { id, last, entries } => self.handle_map_page(sender, id, last, entries, transport),
@@ -424,16 +492,14 @@ impl Engine {
     }
 
     fn compare_map_roots(&mut self, sender: &NodeId, header: MapHeader) {
-        // The roots of a busy map can differ at any time, and further repairs would prolong the loading without end.
-        let is_overdue = self.map.loading_since.is_some_and(|since| self.clock.now.since(since) >= SILENCE_TIMEOUT);
-        if header.is_loaded && !(is_overdue && self.map.has_copy) {
+        if header.is_loaded && !self.map.loading.as_ref().is_some_and(|loading| loading.is_overdue(self.clock.now)) {
             self.queue_map_repair(*sender, header.root);
         }
     }
 
     fn handle_map_push(&mut self, sender: &NodeId, header: MapHeader, entries: MapBatch) {
         let outcome = self.merge_map(entries);
-        let is_equal = self.replica().root() == header.root;
+        let is_equal = self.replica().covers(header.root);
         let Some(peer) = self.map.peers.get_mut(sender) else { return };
         peer.last_push = Some(self.clock.now);
         if is_equal || (header.pushes == peer.received.saturating_add(1) && !outcome.has_overflowed) {

@@ -65,6 +65,8 @@ pub(super) enum Timer {
     MapRound,
     /// End of the pause after a push of writes to the shared map.
     MapPush,
+    /// End of the time to live of an entry of the shared map.
+    MapExpiry,
     /// Timeout of the request with this id in a repair of the shared map.
     MapRepair(u64),
     /// Sign a record with the tags that have changed since the last one.

@@ -106,6 +106,7 @@ impl Engine {
         self.identity.exchange_secret = blake3::derive_key("palaver next epoch v1", &self.identity.exchange_secret);
         let hasher = IdHashBuilder::new(self.rng.bits());
         self.links = RealOrSimulatedLinks::new(&self.config, &self.identity, self.cluster, hasher)?;
+        self.update_own_map_writer();
         self.advance_incarnation(taken)
     }
 

@@ -1,11 +1,14 @@
 //! Tests of the shared map with default settings. The environment variable `SEEDS` sets the number of seeds.
 
+mod leases;
+mod loading;
+
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
 use palaver_gossip::engine::{Command, Event};
-use palaver_gossip::{Error, MapEntry, MapHandle, MapReplica, MapTime, Time};
+use palaver_gossip::{Error, Lifetime, MapEntry, MapHandle, MapReplica, MapTime, Time};
 use palaver_sim::{EPOCH_MILLIS, LinkQuality, NodeEvent, START, World, configuration};
 
 const YEAR: f64 = 365.0 * 86_400.0;
@@ -25,7 +28,11 @@ struct Cluster {
 impl Cluster {
     /// Start `holders` members that have loaded the map. The world has room for one more member.
     fn new(holders: usize, seed: u64) -> Self {
-        let mut world = World::new(configuration(None, false), LinkQuality::default(), holders + 1, 1, seed);
+        Self::with_room(holders, holders + 1, seed)
+    }
+
+    fn with_room(holders: usize, places: usize, seed: u64) -> Self {
+        let mut world = World::new(configuration(None, false), LinkQuality::default(), places, 1, seed);
         (0..holders).for_each(|node| world.start(node).unwrap());
         world.introduce_all();
         let mut cluster = Self { world, maps: BTreeMap::new() };
@@ -35,10 +42,15 @@ impl Cluster {
     }
 
     fn open(&mut self, node: usize) {
-        let map = MapHandle::default();
-        self.world.command(node, Command::OpenMap { replica: map.clone(), has_fixed_address: true }, &mut |_| {});
+        let map = self.begin_loading(node);
         self.wait(60.0, |_| map.lock().is_loaded());
         self.maps.insert(node, map);
+    }
+
+    fn begin_loading(&mut self, node: usize) -> MapHandle {
+        let map = MapHandle::default();
+        self.world.command(node, Command::OpenMap { replica: map.clone(), has_fixed_address: true }, &mut |_| {});
+        map
     }
 
     fn join(&mut self, node: usize) {
@@ -108,17 +120,27 @@ impl Cluster {
             let first = cluster.maps.values().next().unwrap();
             let root = first.lock().root();
             cluster.maps.values().all(|map| map.lock().root() == root) && {
-                let entries = first.lock().entries();
-                cluster.maps.values().all(|map| map.lock().entries() == entries)
+                let entries = first.lock().entries("");
+                cluster.maps.values().all(|map| map.lock().entries("") == entries)
             }
         })
     }
 
     fn try_write(&mut self, node: usize, keys: Range<usize>, value: Option<&[u8]>) -> Result<(), Error> {
+        self.write_for(Lifetime::default(), node, keys, value)
+    }
+
+    fn write_for(
+        &mut self,
+        lifetime: Lifetime,
+        node: usize,
+        keys: Range<usize>,
+        value: Option<&[u8]>,
+    ) -> Result<(), Error> {
         let micros = EPOCH_MILLIS as f64 * 1e3 + (self.world.now() + self.world.nodes[node].clock_error) * 1e6;
         let time = MapTime { now: Time::new(START + self.world.now())?, unix_micros: micros as u64 };
         for key in keys {
-            self.maps[&node].lock().write(&format!("{key:010}"), value, time)?;
+            self.maps[&node].lock().write(&format!("{key:010}"), value, lifetime, time)?;
         }
         self.world.command(node, Command::PushMap, &mut |_| {});
         Ok(())
@@ -360,28 +382,6 @@ fn steady_writes_arrive_within_a_second_and_travel_once_to_each_holder() {
         });
         println!("seed {seed}: steady writes {bytes} bytes");
         assert!(bytes < 8_000 * 7 * 140, "seed {seed}: {bytes}");
-    }
-}
-
-#[test]
-fn a_leaving_holder_finishes_a_copy_of_inherited_entries_and_a_crash_is_reported() {
-    for crashes in [false, true] {
-        let mut cluster = Cluster::new(2, 1);
-        cluster.write(0, 0..100, Some(&[0; 10_000]));
-        assert!(cluster.leave(0));
-        cluster.world.quality.delay = 0.05;
-        cluster.world.join(2, [1]).unwrap();
-        let map = MapHandle::default();
-        cluster.world.command(2, Command::OpenMap { replica: map.clone(), has_fixed_address: true }, &mut |_| {});
-        cluster.wait(10.0, |_| map.lock().key_count() > 0);
-        if crashes {
-            cluster.crash(1);
-        } else {
-            assert!(cluster.leave(1));
-        }
-        cluster.wait(60.0, |_| map.lock().is_loaded());
-        let replica = map.lock();
-        assert_eq!((replica.key_count() < 100, replica.has_lost_source()), (crashes, crashes));
     }
 }
 
