@@ -7,7 +7,7 @@ import ast
 import os
 import subprocess
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, closing
+from contextlib import AsyncExitStack, ExitStack, closing
 from pathlib import Path
 from typing import Any
 
@@ -16,8 +16,8 @@ import pytest
 from harness.networks.host_network import HostNetwork, needs_hosts
 from harness.releases import core_member
 from harness.releases.earlier_release import chosen_release, earlier_python
-from harness.suite.waiting import TIMEOUT_SECONDS
-from palaver.core import BroadcastReceived, KeyManager, MessageReceived
+from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
+from palaver.core import AsyncCluster, BroadcastReceived, KeyManager, MessageReceived
 from unit.core.conftest import CLUSTER, Make, Node, cluster_of
 from unit.core.conftest import node as node
 
@@ -92,6 +92,27 @@ def test_gossip_broadcasts_arrive_once_in_both_directions_between_old_and_new_re
     received = reader.events(BroadcastReceived)
     assert [event.payload for event in received if event.origin != old.node_id] == ours
     assert [event.payload for event in received if event.origin == old.node_id] == theirs
+
+
+async def test_broadcasts_with_topics_do_not_disturb_a_member_without_topics(earlier: StartEarlier) -> None:
+    async with AsyncExitStack() as stack:
+        old = earlier()
+        options: dict[str, Any] = {"cluster": CLUSTER, "seeds": [old.evaluate("driver.address")], "join_timeout": None}
+        reader, leaver, crasher = [await stack.enter_async_context(AsyncCluster(**options)) for _ in range(3)]
+        subscription, payloads = reader.subscribe("a"), [bytes([number]) * 1_000 * number for number in range(60)]
+        for sender in (leaver, crasher):
+            for payload in payloads:
+                await sender.broadcast(payload, topic="a")
+            await sender.broadcast(b"plain")
+            assert await sender.flush(TIMEOUT_SECONDS) == []
+        assert await leaver.leave()
+        crasher.driver.close()  # the reader then gossips the newest batch with topics
+        assert [(await anext(subscription)).payload for _ in payloads * 2] == payloads * 2
+        assert (await anext(subscription)).origin == crasher.node_id
+        await wait_until(lambda: old.evaluate(f"driver.status({crasher.node_id!r})") == "dead", seconds=120)
+        assert old.evaluate(f"driver.status({leaver.node_id!r})") == "left"
+        assert old.evaluate("received") == [b"plain"] * 2
+        assert old.evaluate("[driver.counters()[name] for name in ('refused', 'broadcasts_lost')]") == [0, 0]
 
 
 def test_gossip_broadcast_sent_before_joining_reaches_a_seed_of_an_earlier_release(

@@ -18,6 +18,7 @@ from palaver.core.blocking_cluster import BlockingCluster
 from palaver.core.errors import *
 from palaver.core.events import *
 from palaver.core.shared_map import MapChanges, SharedMap
+from palaver.core.subscription import Subscription
 from palaver.core.types import *
 from palaver.errors import PalaverError
 
@@ -31,8 +32,8 @@ __all__ = [
     "NodeRecord", "Opened", "PairwiseLinks", "PalaverError", "PartitionEnded", "PartitionSuspected", "Paused",
     "Priority", "ProductionNode", "Reachability", "Refused", "ReplayGuard", "ReplyReceived", "RequestError",
     "RequestFailed", "RequestReceived", "Row", "SharedMap", "SignatureError", "State", "StateStore", "Status",
-    "Stopped", "StoppedError", "StreamInterrupted", "StreamStart", "Subscribed", "Suspected", "Tags", "Unblocked",
-    "ViewChanged", "Writable", "WriteAheadLog", "node_id_of", "rendezvous", "sign_ban", "sign_ticket",
+    "Stopped", "StoppedError", "StreamInterrupted", "StreamStart", "Subscribed", "Subscription", "Suspected", "Tags",
+    "Unblocked", "ViewChanged", "Writable", "WriteAheadLog", "node_id_of", "rendezvous", "sign_ban", "sign_ticket",
 ]  # fmt: skip
 
 # The package palaver-core omits the rest of this file.

@@ -47,7 +47,7 @@ from typing import Any, Final, Literal, Self, TypedDict, final, overload, type_c
 
 from typing_extensions import disjoint_base
 
-from palaver.core.events import Event, Member, Reachability
+from palaver.core.events import BroadcastReceived, BroadcastsLost, Event, Member, Reachability, StreamInterrupted
 from palaver.core.node_views import NodeMembership, NodeMetrics
 from palaver.core.types import EngineSetting, MediaKind, Members, Priority, Row, Status
 
@@ -743,6 +743,18 @@ class BroadcastRun:
     def __len__(self) -> int: ...
 
 @final
+class TopicReader:
+    """Native part of a ``Subscription``. Programs use that class instead."""
+
+    def __new__(cls, driver: ClusterDriver, topic: str) -> Self:
+        """Make a running driver queue the broadcasts of a topic. Raise ArgumentError for a topic above 255 bytes."""
+    id: Final[int]
+    def take(self) -> BroadcastReceived | BroadcastsLost | StreamInterrupted | None:
+        """Return the oldest unread event, or None if there is none."""
+    def close(self) -> None:
+        """Discard the queue."""
+
+@final
 class MapReplica:
     """Native part of a ``SharedMap``. Programs use that class instead."""
 
@@ -819,6 +831,9 @@ class ClusterDriver:
     broadcast arrives or is reported by ``BroadcastsLost`` or ``StreamInterrupted``, even if its sender did not know this node.
     With ``wait_for_readers``, broadcasts wait for every reachable reader, instead of giving up on one that delays the others.
 
+    ``program`` names the program. A node that searches for lost members does not merge with an unrelated program at their
+    addresses. Without ``cluster`` and admission rules, the default stands for the main script and the calling file.
+
     All methods may be called from any thread and release the interpreter lock while waiting. Ctrl-C interrupts the wait of
     ``flush`` and ``leave``; the flush or departure itself continues. Methods raise StoppedError
     before ``start`` and after the end; only ``drain``, ``fd``, ``beat``, ``address``, ``counters``, ``leave`` and ``close`` still
@@ -848,6 +863,7 @@ class ClusterDriver:
         tags: dict[str, str] | None = None,
         subscribe: bool = False,
         wait_for_readers: bool = False,
+        program: str | None = None,
     ) -> ClusterDriver: ...
     def start(self, bind: str, *, advertise: str | None = None, seeds: Sequence[str | _Address] = ()) -> None:
         """Load the state, bind ``IP:PORT`` for UDP and TCP, and contact ``seeds`` (the first 64).
@@ -890,6 +906,8 @@ class ClusterDriver:
         """
     def _drain_runs(self) -> list[Event | BroadcastRun]:
         """Return the events of ``drain(hold=True)``, with runs in place of the broadcasts."""
+    def _take_woken_readers(self) -> list[int]:
+        """Return the ids of the topic readers that were idle and have got an event since the last call."""
     def release(self) -> None:
         """Free the room of the oldest event that ``drain`` has held."""
     def beat(self) -> None:
@@ -922,12 +940,13 @@ class ClusterDriver:
         """Change name and location, which spread by gossip. Raise ArgumentError for a name above 255 bytes."""
     def join(self, seeds: Sequence[str | _Address]) -> None:
         """Contact these seeds (see ``start``), instead of the previous ones, until one has answered."""
-    def broadcast(self, payload: bytes, *, urgent: bool = False) -> None:
+    def broadcast(self, payload: bytes, *, urgent: bool = False, topic: str | None = None) -> None:
         """Send at most 64 KiB to every member of the view, without waiting.
 
         Each member gets the broadcast once and in order, or ``BroadcastsLost`` in its place. Broadcasts wait until the node has
         joined or founded a cluster; after ``Alone``, only the last 4 MiB do. ``urgent`` broadcasts
-        have their own order and room, so that ordinary ones do not delay them.
+        have their own order and room, so that ordinary ones do not delay them. So do broadcasts with a ``topic`` of at most
+        255 bytes, which only a ``Subscription`` gets, and which cannot be urgent.
 
         Raise CapacityError while 4 MiB wait for their receivers; ``Writable`` follows. Raise ArgumentError for a longer
         payload.

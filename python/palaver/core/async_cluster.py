@@ -7,7 +7,6 @@ import logging
 import os
 import socket
 import threading
-from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
@@ -25,29 +24,31 @@ from palaver.core._native import (
     KeyManager,
     MapReplica,
     NodeMetadata,
+    TopicReader,
     rendezvous,
     sign_ticket,
 )
 from palaver.core.credentials import IDENTITY_FILE, NO_EXPIRY, derive_authority, load_or_create_keys
 from palaver.core.errors import ArgumentError, CapacityError, RequestError, StoppedError
+from palaver.core.event_log import MESSAGES, EventLog, EventReader
 from palaver.core.events import (
-    BroadcastsLost,
     DeliveryStalled,
     Event,
     Flushed,
     IdentityConflict,
     Member,
-    MessageReceived,
     ReplyReceived,
     RequestFailed,
     RequestReceived,
     Stopped,
-    StreamInterrupted,
     Subscribed,
     Writable,
 )
+from palaver.core.followers import MAP, Followers
 from palaver.core.join_status import JoinStatus, is_ip_address, restate_for_secret
+from palaver.core.program import identify_program
 from palaver.core.shared_map import SharedMap
+from palaver.core.subscription import Subscription
 from palaver.core.types import EngineSetting
 from palaver.errors import SettingsError
 
@@ -63,10 +64,6 @@ MAX_SEEDS: Final = 64
 """Number of seeds that the driver contacts."""
 MAX_PAYLOAD_BYTES: Final = 64 << 10
 """Maximum size of a payload. The driver checks it for messages to other members."""
-MAX_OWN_BYTES: Final = 4 << 20
-"""Size of the unread messages of a member to itself at which `send` waits."""
-OWN_MESSAGE_OVERHEAD: Final = 256
-"""Bytes that each message of a member to itself counts in addition to its payload, so that empty ones are bounded, too."""
 NO_TIMEOUT: Final = 365 * 86_400.0
 """Seconds that the driver, which takes only finite times, gets for a timeout of None."""
 DEPARTURE_SECONDS: Final = 1.0
@@ -80,12 +77,11 @@ INCOMPLETE_DEPARTURE: Final = (
 STALLED_DELIVERY: Final = (
     "messages %s the living member %s do not arrive: open both members' ports for UDP and TCP, and check the MTU"
 )
+SECOND_READER: Final = (
+    "`anext(cluster)` would miss events beside another reader: keep `events = aiter(cluster)`, and call `anext(events)`"
+)
 MAX_HANDLERS: Final = 1024
 """Maximum number of requests that are being answered at once. Further ones are refused."""
-MAX_OTHER_EVENTS: Final = 4096
-"""Maximum number of unread events other than messages. The oldest are dropped first."""
-_MESSAGES: Final = (BroadcastRun, BroadcastsLost, MessageReceived, StreamInterrupted)
-"""Events that keep their room in the driver's queue until the program has read them."""
 _ADMISSION_OPTIONS: Final = ("authorities", "allowed_keys", "administrators", "ticket")
 _UNAVAILABLE: Final = (errno.EADDRINUSE, errno.EADDRNOTAVAIL)
 """Errors for an address that another process has, or that belongs to another machine."""
@@ -107,6 +103,7 @@ class ClusterOptions(TypedDict, total=False):
     leave_after: float | None
     takes_links: bool
     wait_for_readers: bool
+    program: str | None
 
 
 class AsyncCluster:
@@ -161,8 +158,10 @@ class AsyncCluster:
         self._advertise = advertise
         self._seeds = seeds
         self._admits_any_program = secret is None and all(
-            options.get(option) is None for option in ("cluster", "authorities", "allowed_keys")
+            options.get(option) is None for option in ("cluster", "authorities", "allowed_keys", "program")
         )
+        if self._admits_any_program:
+            self._options["program"] = identify_program()  # a later start may have another caller
         self._join_timeout = join_timeout
         self._on_request = on_request
         self._prepare_start()
@@ -179,14 +178,9 @@ class AsyncCluster:
         self.has_joined = False
         """Whether the member has joined, or is among its seeds and has founded the cluster with no seed out of its reach."""
         self._join = JoinStatus(self._seeds)
-        self._events: deque[Event | BroadcastRun] = deque()
-        """Unread events. A run has one entry for each of its broadcasts."""
-        self._other_events = 0
-        self._own_bytes = 0
-        self._has_news = asyncio.Event()
         self._view_changed = asyncio.Event()
         self._is_writable = asyncio.Event()
-        self._has_started = False
+        self._events = EventLog(self._driver, self._is_writable.set)
         self._is_subscribed = False
         self._has_conflict = False
         self._is_leaving = False
@@ -205,7 +199,8 @@ class AsyncCluster:
         if self._has_ended or self._pid != os.getpid():
             self._prepare_start()
         await self._start()
-        self._has_started = True
+        self._followers = Followers()
+        self._events.has_started = True
         self._loop = asyncio.get_running_loop()
         self._loop.add_reader(self._driver.fd, self._drain)
         if self._stall_limits:
@@ -214,7 +209,7 @@ class AsyncCluster:
             with suppress(TimeoutError):
                 async with asyncio.timeout(self._join_timeout):
                     while not (self._is_subscribed or self._stop_reason):
-                        await self._wait_for_news()
+                        await self._events.wait_for_news()
         except BaseException:
             self._close()
             self._has_ended = True
@@ -242,8 +237,8 @@ class AsyncCluster:
                 log.warning("a cluster member contacts only the first %d of its %d seeds", MAX_SEEDS, len(self._seeds))
             if self._admits_any_program and not bind.endswith(":0"):
                 log.warning(
-                    "the cluster member at %s has neither `cluster` nor `secret`: it can merge with the cluster of any other "
-                    "program that uses this port, or has used it",
+                    "the cluster member at %s has neither `cluster` nor `secret`: any program that names this port as a seed "
+                    "joins its cluster",
                     self.address,
                 )
             return
@@ -265,7 +260,7 @@ class AsyncCluster:
         Return False if a request handler had to be cancelled, or a member has not acknowledged a message in time. A holder of a
         shared map with entries also returns False unless another holder has the whole map, or none was ever known.
         """
-        self._check_started()
+        self._events.check_started()
         self._is_leaving = True
         self._view_changed.set()
         loop, timeout = asyncio.get_running_loop(), _finite(timeout)
@@ -286,12 +281,8 @@ class AsyncCluster:
         handlers = self._handlers - {asyncio.current_task()}
         return not handlers or not (await asyncio.wait(handlers, timeout=seconds))[1]
 
-    def _check_started(self) -> None:
-        if not self._has_started:
-            raise StoppedError("the member has not been started: enter it with `async with`")
-
     def _check_running(self) -> None:
-        self._check_started()
+        self._events.check_started()
         if self._stop_reason:
             raise StoppedError(f"this member has stopped: {self._stop_reason}")
 
@@ -305,7 +296,7 @@ class AsyncCluster:
     @property
     def driver(self) -> ClusterDriver:
         """Driver of the member, for everything that this class lacks. Only this class may drain the driver."""
-        if not self._has_started and self._pid != os.getpid():
+        if not self._events.has_started and self._pid != os.getpid():
             self._prepare_start()  # the children of one parent must not share a key
         return self._driver
 
@@ -375,12 +366,12 @@ class AsyncCluster:
         await self._slice.share()
         self._check_running()
         if self._map is None:
-            self._map = SharedMap(MapReplica(self._driver))
+            self._map = SharedMap(MapReplica(self._driver), self._followers)
         shared, replica = self._map, self._map._replica
         try:
             async with asyncio.timeout(timeout):
                 while not (has_lost_source := replica.has_lost_source) and not replica.is_loaded:
-                    await self._wait_for_news()
+                    await self._events.wait_for_news()
                     self._check_running()
         except TimeoutError:
             cause = "a member has not answered, or is still sending" if self.has_joined else self._join.explain()
@@ -396,16 +387,21 @@ class AsyncCluster:
 
     # --- sending ---
 
-    async def broadcast(self, payload: Payload, *, urgent: bool = False) -> None:
-        """Send up to 64 KiB to all other members, and wait for room first if necessary. A cancelled call has sent nothing."""
+    async def broadcast(self, payload: Payload, *, urgent: bool = False, topic: str | None = None) -> None:
+        """Send up to 64 KiB to all other members, and wait for room first if necessary. A cancelled call has sent nothing.
+
+        With a `topic` of up to 255 bytes, only the subscribers of that topic get the broadcast.
+        """
         if monotonic() < self._slice.ends_at:
             try:  # `_with_room` costs more than a small broadcast
-                self._driver.broadcast(payload if type(payload) is bytes else _as_bytes(payload), urgent=urgent)
+                self._driver.broadcast(
+                    payload if type(payload) is bytes else _as_bytes(payload), urgent=urgent, topic=topic
+                )
             except CapacityError, StoppedError:
                 pass
             else:
                 return
-        await self._with_room(self._driver.broadcast, _as_bytes(payload), urgent=urgent)
+        await self._with_room(self._driver.broadcast, _as_bytes(payload), urgent=urgent, topic=topic)
 
     async def send(self, node_id: str, payload: Payload) -> None:
         """Send up to 64 KiB to one member, which may be this one, and wait for room first if necessary.
@@ -494,59 +490,45 @@ class AsyncCluster:
 
     def _queue_own_message(self, payload: bytes) -> None:
         self._check_running()
-        if self._own_bytes >= MAX_OWN_BYTES:
-            raise CapacityError("too many messages of this member to itself are unread")
-        self._own_bytes += len(payload) + OWN_MESSAGE_OVERHEAD
-        self._events.append(MessageReceived(self._node_id, payload))
-        self._has_news.set()
+        self._events.add_own_message(payload)
 
     # --- receiving ---
 
-    def __aiter__(self) -> Self:
-        return self
+    def subscribe(self, topic: str) -> Subscription:
+        """Return an iterator over the broadcasts with this topic that arrive from now on. Each subscription gets all of them."""
+        self._check_running()
+        return Subscription(self._followers, TopicReader(self._driver, topic))
+
+    def __aiter__(self) -> AsyncIterator[Event]:
+        """Return a new reader, which gets every event up to `Stopped`, except requests, replies, flushes and `Writable`."""
+        return EventReader(self._events, self._slice, awaits_others=True)
 
     async def __anext__(self) -> Event:
-        """Return the next event. The last one is `Stopped`. This class handles requests, replies, flushes and `Writable`."""
-        if monotonic() >= self._slice.ends_at and self._events:
-            await self._slice.share()
-        while not self._events:
-            if self._stop_reason:
-                raise StopAsyncIteration
-            self._check_started()
-            await self._wait_for_news()
-        event = self._events.popleft()
-        if type(event) is BroadcastRun:
-            return event.take()
-        if self._own_bytes and isinstance(event, MessageReceived) and event.origin == self._node_id:
-            self._own_bytes -= len(event.payload) + OWN_MESSAGE_OVERHEAD
-            self._is_writable.set()
-        elif isinstance(event, _MESSAGES):
-            self._driver.release()
-        else:
-            self._other_events -= 1
-        return event
-
-    async def _wait_for_news(self) -> None:
-        self._has_news.clear()
-        await self._has_news.wait()
+        """Return the next event. Raise RuntimeError if there is another reader, which would take the events between two calls."""
+        if self._events.backlogs:
+            await asyncio.sleep(0)  # that reader may have been cancelled
+            if self._events.backlogs:
+                raise RuntimeError(SECOND_READER)
+        return await anext(EventReader(self._events, self._slice, awaits_others=False))
 
     def _drain(self) -> None:
-        self._has_news.set()  # first, so that a waiting reader gets earlier broadcasts before new request handlers run
+        self._events.has_news.set()  # first, so that a waiting reader gets earlier broadcasts before new request handlers run
         for event in self._driver._drain_runs():
             if type(event) is BroadcastRun:
-                self._events += [event] * len(event)
-            elif isinstance(event, _MESSAGES):
-                self._events.append(event)
+                self._events.unread.extend([event] * len(event))
+            elif isinstance(event, MESSAGES):
+                self._events.unread.append(event)
             else:
                 self._handle(event)
+        self._followers.wake([MAP, *self._driver._take_woken_readers()])
         if self._map is not None:
-            self._map._notify()
+            self._map._check_size()
         if self._has_conflict and not self._stop_reason:
             # The other members ignore this process. A departure would also remove the process that they accept.
             log.error("the cluster member %s stops, because another process uses its key", self._node_id)
             self._close()
 
-    def _handle(self, event: Event) -> None:  # noqa: PLR0912
+    def _handle(self, event: Event) -> None:
         match event:
             case Writable():
                 self._is_writable.set()
@@ -578,16 +560,12 @@ class AsyncCluster:
             event = restate_for_secret(event)
         self._join.record(event)
         self.has_joined = self._join.has_joined
-        if self._other_events < MAX_OTHER_EVENTS:
-            self._other_events += 1
-        else:
-            del self._events[next(at for at, queued in enumerate(self._events) if not isinstance(queued, _MESSAGES))]
-        self._events.append(event)
+        self._events.add_other(event)
 
     def _stop(self, event: Stopped) -> None:
         self._stop_reason = event.why
-        if self._map is not None:
-            self._map._stop(None if self._is_leaving else event.why)
+        self._events.has_ended = True
+        self._followers.stop(None if self._is_leaving else event.why)
         self._is_writable.set()
         for task in self._handlers:
             task.cancel()

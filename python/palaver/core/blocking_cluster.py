@@ -19,6 +19,7 @@ from palaver.core.async_cluster import AsyncCluster, ClusterOptions, Payload, ru
 from palaver.core.errors import ArgumentError, CapacityError, RequestError, StoppedError
 from palaver.core.events import Event, Member, Stopped
 from palaver.core.shared_map import SharedMap
+from palaver.core.subscription import Subscription
 
 log = logging.getLogger(__name__)
 
@@ -201,15 +202,19 @@ class BlockingCluster:
             thread.shared_map = thread.call(thread.cluster.shared_map(timeout, accept_partial=accept_partial))
         return thread.shared_map
 
+    def subscribe(self, topic: str) -> Subscription:
+        """Return an iterator over the broadcasts with this topic that arrive from now on. Each subscription gets all of them."""
+        return self._started_cluster().subscribe(topic)
+
     # --- sending ---
 
-    def broadcast(self, payload: Payload, *, urgent: bool = False) -> None:
-        """Send up to 64 KiB to all other members, and wait for room first if necessary."""
+    def broadcast(self, payload: Payload, *, urgent: bool = False, topic: str | None = None) -> None:
+        """Send up to 64 KiB to all other members, or to their subscribers of `topic`, and wait for room first if necessary."""
         thread = self._started_thread()
         if isinstance(payload, bytes):
             with suppress(CapacityError, StoppedError):  # a change of threads costs far more than a small broadcast
-                return thread.cluster.driver.broadcast(payload, urgent=urgent)
-        return thread.call(thread.cluster.broadcast(payload, urgent=urgent))
+                return thread.cluster.driver.broadcast(payload, urgent=urgent, topic=topic)
+        return thread.call(thread.cluster.broadcast(payload, urgent=urgent, topic=topic))
 
     def send(self, node_id: str, payload: Payload) -> None:
         """Send up to 64 KiB to one member, which may be this one, and wait for room first if necessary."""

@@ -62,7 +62,7 @@ class BroadcastsLost:
 
     count: int
     origin: str | None = None
-    """Member that has sent the broadcasts."""
+    """Member that has sent the broadcasts; None if a ``Subscription`` has missed them because nobody read it."""
     first: int | None = None
     """``BroadcastReceived.number`` of the first lost broadcast."""
     urgent: bool = False

@@ -19,6 +19,7 @@ CLOCKS_DIFFER: Final = "its clock and the one here differ by more than 10 s"
 """Reason in a `Refused` event that is only a warning: the node remains a member."""
 CLOCK_CURE: Final = "synchronize the clocks with NTP"
 RELEASE_CURE: Final = "upgrade the older members, one release at a time"
+PROGRAM_CURE: Final = "if both belong together, give all members the same `cluster`"
 SECRET_REFUSALS: Final = {
     "its ticket is not signed by a known authority": "it has another secret",
     "it has no ticket": "it has no secret",
@@ -39,6 +40,8 @@ def restate_for_secret(event: Event) -> Event:
 def _cure(reason: str, credentials: str = CREDENTIALS) -> str:
     if "Palaver 0." in reason or "protocol versions" in reason:
         return RELEASE_CURE
+    if "another program" in reason:
+        return PROGRAM_CURE
     return CLOCK_CURE if "clock" in reason else credentials
 
 

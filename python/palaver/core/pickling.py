@@ -7,6 +7,7 @@ from palaver.core import _native
 from palaver.core.async_cluster import AsyncCluster
 from palaver.core.blocking_cluster import BlockingCluster
 from palaver.core.shared_map import MapChanges, SharedMap
+from palaver.core.subscription import Subscription
 
 REASONS: Final[dict[type, str]] = {
     _native.KeyManager: "a copy would spread the private key; pass get_private_key() to KeyManager() if you need one",
@@ -18,7 +19,7 @@ REASONS: Final[dict[type, str]] = {
     **dict.fromkeys(
         (SharedMap, MapChanges, _native.MapReplica), "it belongs to a running member; use dict(shared.items())"
     ),
-    _native.BroadcastRun: "it belongs to a running member",
+    **dict.fromkeys((Subscription, _native.TopicReader, _native.BroadcastRun), "it belongs to a running member"),
     **dict.fromkeys((_native.StateStore, _native.WriteAheadLog), "it owns locked files; pass the path instead"),
     **dict.fromkeys((_native.MessageCache, _native.ReplayGuard), "each copy would accept the same message once more"),
     **dict.fromkeys((_native.FanoutStrategy, _native.GossipStrategy), "a copy would repeat the same random choices"),

@@ -1,19 +1,13 @@
 """Map that the members of a cluster replicate, and the iterator over its changes. Storage, merge and repair are native."""
 
-import asyncio
 import logging
-import threading
 import weakref
-from collections.abc import Callable, ItemsView, Iterator, KeysView, Mapping, ValuesView
-from contextlib import contextmanager, suppress
+from collections.abc import ItemsView, Iterator, KeysView, Mapping, ValuesView
 from functools import partial
-from queue import SimpleQueue
-from time import monotonic
-from typing import Self, overload
+from typing import overload
 
-from palaver.base.time_slice import TimeSlice
 from palaver.core._native import MapReplica
-from palaver.core.errors import StoppedError
+from palaver.core.followers import MAP, Follower, Followers
 
 log = logging.getLogger(__name__)
 
@@ -25,15 +19,12 @@ class SharedMap(Mapping[str, bytes]):
     member has stopped, the copy stays readable, and writes raise StoppedError. docs/shared-map.md has the guarantees.
     """
 
-    def __init__(self, replica: MapReplica | None = None) -> None:
-        if not isinstance(replica, MapReplica):
+    def __init__(self, replica: MapReplica | None = None, followers: Followers | None = None) -> None:
+        if not isinstance(replica, MapReplica) or followers is None:
             raise TypeError("get a SharedMap from `shared_map()` of an AsyncCluster or a BlockingCluster")
         self._replica = replica
-        self._loop_thread = threading.current_thread()
-        self._wakers: set[Callable[[], object]] = set()
+        self._followers = followers
         self._has_logged_overflow = False
-        self._has_stopped = False
-        self._failure: str | None = None
 
     def __getitem__(self, key: str) -> bytes:
         if (value := self._replica.get(key)) is None:
@@ -93,27 +84,10 @@ class SharedMap(Mapping[str, bytes]):
         """Return an iterator over the current entries whose keys begin with `prefix`, and then all changes of such keys."""
         return MapChanges(self, prefix)
 
-    def _notify(self) -> None:
-        """Wake the waiting iterators. The cluster calls this whenever its driver's descriptor has been readable."""
-        for wake in self._wakers.copy():
-            with suppress(RuntimeError):  # the iterator's event loop has closed
-                wake()
+    def _check_size(self) -> None:
         if not self._has_logged_overflow and self._replica.has_overflowed:
             self._has_logged_overflow = True
             log.error("the shared map has four times its maximum size: its copies differ until keys are deleted")
-
-    def _stop(self, failure: str | None) -> None:
-        """End the iterators. `failure` is the reason if the program has not called `leave`."""
-        self._failure = failure
-        self._has_stopped = True
-
-    @contextmanager
-    def _waking(self, wake: Callable[[], object]) -> Iterator[None]:
-        self._wakers.add(wake)
-        try:
-            yield
-        finally:
-            self._wakers.remove(wake)
 
 
 class _Keys(KeysView[str]):
@@ -157,7 +131,7 @@ class _Values(ValuesView[bytes]):
         return f"ValuesView({self._values})"
 
 
-class MapChanges:
+class MapChanges(Follower[tuple[str, bytes | None]]):
     """Iterator over pairs of key and value, for `async for` and `for`. The value of a deleted or ended entry is None.
 
     Unread changes of one key are merged, so a slow reader delays nobody, and gets the latest value. The iteration ends when the
@@ -165,46 +139,8 @@ class MapChanges:
     """
 
     def __init__(self, shared: SharedMap, prefix: str = "") -> None:
-        self._map = shared
-        self._reader = _add_reader(shared._replica, prefix, self)
-        self._slice = TimeSlice()
-
-    def __iter__(self) -> Self:
-        return self
-
-    def __aiter__(self) -> Self:
-        return self
-
-    def __next__(self) -> tuple[str, bytes | None]:
-        if change := self._poll(StopIteration):
-            return change
-        if threading.current_thread() is self._map._loop_thread:
-            raise TypeError("`for` would block the event loop of the AsyncCluster: use `async for`")
-        notices: SimpleQueue[None] = SimpleQueue()  # holds no lock, so a signal handler may call `leave`
-        with self._map._waking(partial(notices.put, None)):
-            while not (change := self._poll(StopIteration)):
-                notices.get()
-        return change
-
-    async def __anext__(self) -> tuple[str, bytes | None]:
-        if monotonic() >= self._slice.ends_at:
-            await self._slice.share()
-        if change := self._poll(StopAsyncIteration):
-            return change
-        has_notice = asyncio.Event()
-        with self._map._waking(partial(asyncio.get_running_loop().call_soon_threadsafe, has_notice.set)):
-            while not (change := self._poll(StopAsyncIteration)):
-                await has_notice.wait()
-                has_notice.clear()
-        return change
-
-    def _poll(self, end: type[Exception]) -> tuple[str, bytes | None] | None:
-        """Return the next change, or None if there is none yet. Raise `end` or StoppedError if none can follow."""
-        has_stopped = self._map._has_stopped  # read first, because a last change can arrive just before the stop
-        change = self._map._replica.next_change(self._reader)
-        if change is None and has_stopped:
-            raise StoppedError(f"this member has stopped: {self._map._failure}") if self._map._failure else end
-        return change
+        reader = _add_reader(shared._replica, prefix, self)
+        super().__init__(shared._followers, MAP, partial(shared._replica.next_change, reader))
 
 
 def _add_reader(replica: MapReplica, prefix: str, owner: MapChanges) -> int:

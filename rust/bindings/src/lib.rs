@@ -58,6 +58,7 @@ mod _native {
         replay::ReplayGuard,
         signed_vitals::SignedVitals,
         state_store::{State, StateStore},
+        topic_reader::TopicReader,
         wal::WriteAheadLog,
     };
     #[cfg(not(feature = "standalone"))]

@@ -6,12 +6,12 @@ use std::os::fd::RawFd;
 use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread::JoinHandle;
 
 use mio::Poll;
 use palaver_fork::ParentOnly;
-use palaver_gossip::engine::{AdmissionPolicy, Command, Engine, EngineConfig, Identity, Member};
+use palaver_gossip::engine::{AdmissionPolicy, Command, Engine, EngineConfig, Identity, Lane, Member, Topic};
 use palaver_gossip::{
     AdmissionTicket, Error, Lifetime, MapHandle, MapReplica, NodeId, Status, Vitals, first_incarnation,
 };
@@ -25,6 +25,7 @@ use crate::seeds::{Seed, SeedList};
 use crate::settings::{Settings, StartError};
 use crate::sockets;
 use crate::submissions::Submissions;
+use crate::subscribers::{Subscribers, TopicEvent};
 use crate::waker::Waker;
 use crate::watchdog::LoopWatchdog;
 
@@ -38,6 +39,7 @@ pub(crate) type Job = Box<dyn FnOnce(&mut Reactor) + Send>;
 pub(crate) struct SharedDriverState {
     pub(crate) events: Arc<EventQueue>,
     pub(crate) submissions: Submissions,
+    subscribers: Mutex<Subscribers>,
     /// Whether the node has left although a member had not acknowledged a message.
     pub(crate) has_left_unflushed: AtomicBool,
     pub(crate) heartbeats: AtomicU64,
@@ -46,6 +48,10 @@ pub(crate) struct SharedDriverState {
 }
 
 impl SharedDriverState {
+    pub(crate) fn subscribers(&self) -> MutexGuard<'_, Subscribers> {
+        self.subscribers.lock().unwrap_or_else(PoisonError::into_inner) // no code panics while the lock is held
+    }
+
     /// Refuse all further broadcasts, and writes to the shared map.
     pub(crate) fn close(&self) {
         self.submissions.close();
@@ -165,6 +171,7 @@ impl Driver {
         let shared = Arc::new(SharedDriverState {
             events,
             submissions: Submissions::new(&engine),
+            subscribers: Mutex::new(Subscribers::new(settings.queue)),
             has_left_unflushed: AtomicBool::new(false),
             heartbeats: AtomicU64::new(0),
             counters: Mutex::default(),
@@ -249,9 +256,32 @@ impl Driver {
     }
 
     /// Queue a broadcast, without waiting for the node's thread. Fails if it is too long, its lane has no room, or the node has stopped.
-    pub fn broadcast(&self, urgent: bool, payload: &[u8]) -> Result<(), Error> {
-        self.wake_if(self.shared.submissions.push(urgent, payload)?);
+    pub fn broadcast(&self, lane: Lane, payload: &[u8]) -> Result<(), Error> {
+        self.wake_if(self.shared.submissions.push(lane, payload)?);
         Ok(())
+    }
+
+    /// Add a subscriber of a topic, and return its id. [`Self::fd`] also becomes readable when an idle subscriber gets an event.
+    pub fn subscribe(&self, topic: Topic<'_>) -> u64 {
+        self.shared.subscribers().add(topic)
+    }
+
+    /// Remove a subscriber with its unread events.
+    pub fn unsubscribe(&self, subscriber: u64) {
+        self.shared.subscribers().remove(subscriber);
+        self.waker.wake();
+    }
+
+    /// Return the subscribers that were idle and have got an event since the last call.
+    pub fn take_woken_subscribers(&self) -> Vec<u64> {
+        std::mem::take(&mut self.shared.subscribers().woken).into_iter().collect()
+    }
+
+    /// Remove and return the oldest unread event of a subscriber.
+    pub fn next_topic_event(&self, subscriber: u64) -> Option<TopicEvent> {
+        let (event, has_new_room) = self.shared.subscribers().take(subscriber)?;
+        self.wake_if(has_new_room);
+        Some(event)
     }
 
     /// Begin to replicate the shared map. From now on, [`Self::fd`] is also readable after [`MapReplica::take_notice`].

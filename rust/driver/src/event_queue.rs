@@ -70,10 +70,10 @@ struct EventQueueState {
     changes: BTreeMap<NodeId, MemberChange>,
     suspicions: BTreeMap<NodeId, bool>,
     /// Weight of the messages of each lane that are queued or held.
-    weights: [usize; 4],
+    weights: [usize; Lane::COUNT],
     max_weight: usize,
     /// Whether each lane has been full since it was last half empty, so that the engine may hold messages back.
-    was_full: [bool; 4],
+    was_full: [bool; Lane::COUNT],
     /// Lane and weight of the drained messages that the application has not released yet, oldest first.
     held: VecDeque<(Lane, usize)>,
     has_writable: bool,
@@ -118,7 +118,7 @@ impl EventQueue {
     }
 
     /// Return the room for further messages in each lane.
-    pub(crate) fn room(&self) -> [usize; 4] {
+    pub(crate) fn room(&self) -> [usize; Lane::COUNT] {
         let queued = self.lock();
         queued.weights.map(|weight| queued.max_weight.saturating_sub(weight))
     }
@@ -170,9 +170,8 @@ impl EventQueue {
 fn place_of(event: &DriverEvent) -> Option<(Lane, usize)> {
     let DriverEvent::Engine(event) = event else { return None };
     let (lane, size) = match event {
-        Event::Broadcast { urgent, payload, .. } => (Lane::of_broadcast(*urgent), payload.len()),
-        Event::BroadcastsLost { urgent, .. } => (Lane::of_broadcast(*urgent), 0),
-        Event::StreamInterrupted { .. } => (Lane::Ordinary, 0),
+        Event::Broadcast { lane, payload, .. } => (*lane, payload.len()),
+        Event::BroadcastsLost { lane, .. } | Event::StreamInterrupted { lane, .. } => (*lane, 0),
         Event::Message { payload, .. } => (Lane::Direct, payload.len()),
         Event::Request { payload, .. } | Event::Reply { payload, .. } => (Lane::Request, payload.len()),
         Event::RequestFailed { .. } => (Lane::Request, 0),
@@ -292,7 +291,7 @@ mod tests {
         DriverEvent::Engine(Event::Broadcast {
             origin: id(1),
             epoch: 1,
-            urgent,
+            lane: Lane::of_broadcast(urgent),
             payload: vec![number].into(),
             number: number.into(),
         })
@@ -343,11 +342,11 @@ mod tests {
         let request =
             DriverEvent::Engine(Event::Request { origin: id(1), id: 1, payload: Vec::new(), deadline: Time::ZERO });
         queue.push_all([broadcast(1, true), message(4_096), message(0), request]);
-        assert_eq!(queue.room(), [3, 2, 0, 2]);
+        assert_eq!(queue.room(), [3, 2, 3, 0, 2]);
         assert_eq!(queue.drain(true).0.len(), 4);
-        assert_eq!(queue.room(), [3, 2, 0, 3]);
+        assert_eq!(queue.room(), [3, 2, 3, 0, 3]);
         let released = [(); 4].map(|()| (queue.release(), queue.room()));
-        assert_eq!(released, [(false, [3, 3, 0, 3]), (true, [3, 3, 2, 3]), (false, [3; 4]), (false, [3; 4])]);
+        assert_eq!(released, [(false, [3, 3, 3, 0, 3]), (true, [3, 3, 3, 2, 3]), (false, [3; 5]), (false, [3; 5])]);
     }
 
     #[test]

@@ -15,6 +15,7 @@ mod settings;
 mod sockets;
 mod streams;
 mod submissions;
+mod subscribers;
 mod waker;
 mod watchdog;
 
@@ -23,3 +24,4 @@ pub use driver::{Driver, FlushResult, JoinProgress, NodeStopped, Reachability};
 pub use event_queue::{DriverEvent, LinkSocket};
 pub use seeds::{InvalidSeed, Resolver, Seed};
 pub use settings::{Settings, StartError};
+pub use subscribers::TopicEvent;

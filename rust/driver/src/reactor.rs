@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use mio::{Events, Interest, Poll, Token};
 use palaver_fork::ParentOnly;
-use palaver_gossip::engine::{Command, Engine, Event, Input, LogRecord, Output, Tags};
+use palaver_gossip::engine::{Command, Engine, Event, Input, Lane, LogRecord, Output, Tags};
 use palaver_gossip::{Error, Vitals};
 
 use crate::clock::{moment, monotonic, thread_cpu};
@@ -187,10 +187,10 @@ impl Reactor {
 
     /// Pass about `count` of the application's broadcasts in each lane to the engine.
     fn take_broadcasts(&mut self, count: usize) {
-        for urgent in [true, false] {
-            let payloads = self.shared.submissions.take(urgent, count);
+        for lane in [Lane::Urgent, Lane::Ordinary, Lane::Topic] {
+            let payloads = self.shared.submissions.take(lane, count);
             if !payloads.is_empty() {
-                let _ = self.command(Command::TakeBroadcasts { urgent, payloads }); // their size has been checked
+                let _ = self.command(Command::TakeBroadcasts { lane, payloads }); // their size has been checked
             }
         }
     }
@@ -199,7 +199,8 @@ impl Reactor {
     fn exchange_room(&mut self) -> bool {
         // The application wakes this thread only after its queue was full, so the engine must not stay without room for another reason.
         loop {
-            let (room, known) = (self.shared.events.room(), self.engine.queue_room());
+            let (mut room, known) = (self.shared.events.room(), self.engine.queue_room());
+            room[Lane::Topic as usize] = self.shared.subscribers().room(monotonic);
             if room == known || self.engine.has_stopped() {
                 break;
             }
@@ -314,7 +315,7 @@ impl Reactor {
             output.clear();
             return;
         }
-        let mut events = Vec::with_capacity(output.events.len());
+        let (mut events, mut topic_events) = (Vec::with_capacity(output.events.len()), Vec::new());
         for event in output.events.drain(..) {
             match event {
                 Event::Flushed { id, unconfirmed, awaits_join } if self.flushes.contains_key(&id) => {
@@ -336,7 +337,14 @@ impl Reactor {
                 Event::Alone if self.seeds == JoinProgress::Asking => self.seeds = JoinProgress::Silent,
                 _ => {}
             }
-            events.push(DriverEvent::Engine(event));
+            if event.is_for_topics() {
+                topic_events.push(event);
+            } else {
+                events.push(DriverEvent::Engine(event));
+            }
+        }
+        if !topic_events.is_empty() && self.shared.subscribers().deliver(topic_events) {
+            self.shared.events.wake();
         }
         if !events.is_empty() {
             self.shared.events.push_all(events);

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use palaver_gossip::Error;
-use palaver_gossip::engine::{Engine, EngineConfig, PackedPayloads};
+use palaver_gossip::engine::{Engine, Lane, PackedPayloads};
 
 /// Room that a lane must have again before a refused application is told so, in bytes.
 const WRITABLE_BYTES: usize = 512 << 10;
@@ -50,8 +50,7 @@ impl LaneQueue {
 
 #[derive(Debug)]
 struct SubmissionState {
-    /// Ordinary and urgent broadcasts.
-    lanes: [LaneQueue; 2],
+    lanes: [LaneQueue; Lane::BROADCASTS.len()],
     is_closed: bool,
 }
 
@@ -65,15 +64,15 @@ fn cost(size: usize) -> usize {
 
 impl Submissions {
     pub(crate) fn new(engine: &Engine) -> Self {
-        let lane = |urgent| LaneQueue {
+        let queue = |lane| LaneQueue {
             chunks: VecDeque::new(),
             count: 0,
             cost: 0,
-            room: engine.room(urgent),
+            room: engine.room(lane),
             has_refused: false,
             is_watched: false,
         };
-        let state = SubmissionState { lanes: [lane(false), lane(true)], is_closed: false };
+        let state = SubmissionState { lanes: Lane::BROADCASTS.map(queue), is_closed: false };
         Self(Mutex::new(state))
     }
 
@@ -82,13 +81,13 @@ impl Submissions {
     }
 
     /// Queue a broadcast. Return whether the thread must be woken.
-    pub(crate) fn push(&self, urgent: bool, payload: &[u8]) -> Result<bool, Error> {
+    pub(crate) fn push(&self, lane: Lane, payload: &[u8]) -> Result<bool, Error> {
         let mut state = self.lock();
         if state.is_closed {
             return Err(Error::Stopped);
         }
-        Error::check_size("broadcast", payload.len(), EngineConfig::MAX_MESSAGE)?;
-        let lane = &mut state.lanes[usize::from(urgent)];
+        Error::check_size("broadcast", payload.len(), lane.max_message())?;
+        let lane = &mut state.lanes[lane as usize];
         if lane.cost >= lane.room {
             lane.has_refused = true;
             return Err(Error::Backlog);
@@ -99,9 +98,9 @@ impl Submissions {
     }
 
     /// Remove chunks of a lane until they have `count` broadcasts. The broadcasts keep their room until the next [`Self::publish`].
-    pub(crate) fn take(&self, urgent: bool, count: usize) -> Vec<PackedPayloads> {
+    pub(crate) fn take(&self, lane: Lane, count: usize) -> Vec<PackedPayloads> {
         let mut state = self.lock();
-        let lane = &mut state.lanes[usize::from(urgent)];
+        let lane = &mut state.lanes[lane as usize];
         let (mut taken, mut taken_count, mut taken_cost) = (Vec::new(), 0, 0);
         while taken_count < count
             && let Some(chunk) = lane.chunks.pop_front()
@@ -121,8 +120,8 @@ impl Submissions {
     pub(crate) fn publish(&self, engine: &Engine) -> (bool, bool) {
         let mut state = self.lock();
         let mut is_writable = false;
-        for (lane, urgent) in state.lanes.iter_mut().zip([false, true]) {
-            lane.room = engine.room(urgent);
+        for (lane, name) in state.lanes.iter_mut().zip(Lane::BROADCASTS) {
+            lane.room = engine.room(name);
             if lane.room >= lane.cost + WRITABLE_BYTES {
                 is_writable |= std::mem::take(&mut lane.has_refused);
             }

@@ -6,7 +6,7 @@
 //! | 32–39 | incarnation |
 //! | 40–47 | signing time, milliseconds of Unix time by the node's own clock |
 //! | 48 | 0 alive, 4 left |
-//! | 49–… | fields: tag, length, value (text, [`KeyExchangeParams`], [`AdmissionTicket`], tags, ends of streams); ascending; unknown ones are kept |
+//! | 49–… | fields: tag, length, value (text, [`KeyExchangeParams`], [`AdmissionTicket`], tags, ends of streams, program); ascending; unknown ones are kept |
 //! | last 64 | Ed25519 signature over a context string and all before |
 
 use crate::id::hash128;
@@ -28,27 +28,50 @@ const TAG_LINKS: u8 = 7;
 const TAG_TAGS: u8 = 8;
 const TAG_TAGS_HASH: u8 = 9;
 const TAG_STREAM_ENDS: u8 = 10;
+const TAG_TOPIC_END: u8 = 11;
+const TAG_PROGRAM: u8 = 12;
 
-/// Numbers of a batch and of its first message, for a node's ordinary and for its urgent broadcasts.
+/// Numbers of a batch and of its first message, for each of a node's lanes of broadcasts.
+///
+/// The position of topics is encoded apart and only if it is not zero, in a field or record that members without topics skip.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct StreamPositions(pub(crate) [(u64, u64); 2]);
+pub(crate) struct StreamPositions(pub(crate) [(u64, u64); 3]);
 
 impl StreamPositions {
+    /// Size of the positions of ordinary and urgent broadcasts, in bytes.
     pub(crate) const BYTES: usize = 32;
+    /// Size of all positions in a message, in bytes.
+    pub(crate) const MAX_BYTES: usize = Self::BYTES + 3 + 16;
     /// Greatest valid number, so that no arithmetic with the numbers overflows.
     const MAX: u64 = 1 << 62;
 
+    /// Append the positions of ordinary and urgent broadcasts.
     pub(crate) fn write(&self, out: &mut Vec<u8>) {
-        out.extend(self.0.iter().flat_map(|&(batch, message)| [batch, message]).flat_map(u64::to_le_bytes));
+        out.extend(self.0[..2].iter().copied().flat_map(Self::encode_one));
     }
 
-    /// Parse the positions. Return None for a wrong length or a number above 2^62.
+    pub(crate) fn topic_bytes(&self) -> Option<[u8; 16]> {
+        (self.0[2] != (0, 0)).then(|| Self::encode_one(self.0[2]))
+    }
+
+    /// Parse the output of [`Self::write`]. Return None for a wrong length or a number above 2^62.
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
-        let number = |index: usize| Some(read_u64(bytes, 8 * index)).filter(|number| *number <= Self::MAX);
-        if bytes.len() != Self::BYTES {
-            return None;
-        }
-        Some(Self([(number(0)?, number(1)?), (number(2)?, number(3)?)]))
+        let (ordinary, urgent) = bytes.split_at_checked(16)?;
+        Some(Self([Self::decode_one(ordinary)?, Self::decode_one(urgent)?, (0, 0)]))
+    }
+
+    /// Add the output of [`Self::topic_bytes`]. Return None as [`Self::decode`] does.
+    pub(crate) fn with_topic(self, bytes: &[u8]) -> Option<Self> {
+        Some(Self([self.0[0], self.0[1], Self::decode_one(bytes)?]))
+    }
+
+    fn encode_one((batch, message): (u64, u64)) -> [u8; 16] {
+        (u128::from(message) << 64 | u128::from(batch)).to_le_bytes()
+    }
+
+    fn decode_one(bytes: &[u8]) -> Option<(u64, u64)> {
+        let position = (bytes.len() == 16).then(|| (read_u64(bytes, 0), read_u64(bytes, 8)))?;
+        (position.0.max(position.1) <= Self::MAX).then_some(position)
     }
 }
 
@@ -89,6 +112,8 @@ pub struct KeyExchangeParams {
     pub versions: (u8, u8),
     /// Whether the application accepts TCP links from other nodes. Release 0.1 does not, and has no such field.
     pub takes_links: bool,
+    /// Hash of the node's program, if the cluster has no name of its own. The record of a departure has none.
+    pub program: Option<u64>,
 }
 
 /// Authority's signed, expiring permission for one node key to join the cluster. See [`crate::engine::AdmissionPolicy`].
@@ -215,6 +240,12 @@ impl NodeRecord {
             bytes.extend_from_slice(&[tag, value.len() as u8]);
             bytes.extend_from_slice(value);
         }
+        if let Some(program) = handshake_info.and_then(|info| info.program)
+            && precedence.status() == Status::Alive
+        {
+            bytes.extend_from_slice(&[TAG_PROGRAM, 8]);
+            bytes.extend_from_slice(&program.to_le_bytes());
+        }
         Self::decode(SignedBody::sign(CONTEXT, keys, &bytes).as_bytes())
     }
 
@@ -222,6 +253,10 @@ impl NodeRecord {
     pub(crate) fn with_stream_ends(self, keys: &KeyManager, ends: &StreamPositions) -> Self {
         let mut bytes = [self.body.content(), &[TAG_STREAM_ENDS, StreamPositions::BYTES as u8]].concat();
         ends.write(&mut bytes);
+        if let Some(end) = ends.topic_bytes() {
+            bytes.extend_from_slice(&[TAG_TOPIC_END, end.len() as u8]);
+            bytes.extend_from_slice(&end);
+        }
         Self::decode(SignedBody::sign(CONTEXT, keys, &bytes).as_bytes()).unwrap_or(self)
     }
 
@@ -277,6 +312,11 @@ impl NodeRecord {
                 TAG_TAGS_HASH => self.tags = value.try_into().map_or(TagsField::None, TagsField::Hash),
                 TAG_STREAM_ENDS if self.precedence.status() == Status::Left => {
                     self.stream_ends = StreamPositions::decode(value);
+                }
+                TAG_TOPIC_END => self.stream_ends = self.stream_ends.and_then(|ends| ends.with_topic(value)),
+                TAG_PROGRAM => {
+                    let program = value.try_into().ok().map(u64::from_le_bytes);
+                    self.handshake_info.iter_mut().for_each(|info| info.program = program);
                 }
                 _ => {} // a field of a later version, which is kept in the encoded record
             }
@@ -398,7 +438,13 @@ fn parse_handshake_info(value: &[u8]) -> Result<KeyExchangeParams, Error> {
         return Err(Error::Decode("a node's minimum version must not exceed its maximum"));
     }
     let exchange_key = *value.last_chunk().expect("42 is more than 32");
-    Ok(KeyExchangeParams { epoch: read_u64(value, 2), exchange_key, versions: (low, high), takes_links: false })
+    Ok(KeyExchangeParams {
+        epoch: read_u64(value, 2),
+        exchange_key,
+        versions: (low, high),
+        takes_links: false,
+        program: None,
+    })
 }
 
 #[cfg(test)]
@@ -428,7 +474,8 @@ mod tests {
         let keys = KeyManager::from_seed(&[1; 32]);
         let alive = VersionedStatus::new(5, Status::Alive).unwrap();
         let takes_links = |takes_links| {
-            let handshake_info = KeyExchangeParams { epoch: 1, exchange_key: [2; 32], versions: (1, 1), takes_links };
+            let handshake_info =
+                KeyExchangeParams { epoch: 1, exchange_key: [2; 32], versions: (1, 1), takes_links, program: None };
             let place = NodeMetadata::default();
             let record =
                 NodeRecord::sign_full(&keys, alive, 0, "", "", &place, Some(&handshake_info), None, &TagsField::None)

@@ -38,6 +38,10 @@ pub const KIND_EXPECTED_SIZE: u8 = 0x09;
 
 /// Record type of the sender's Unix time in an ack, in milliseconds (8 bytes, little-endian). Never stored or forwarded.
 pub const KIND_CLOCK: u8 = 0x0A;
+/// Record type of a signed batch of broadcasts with topics. A member without topics skips this type, but would refuse [`KIND_BATCH`].
+pub const KIND_TOPIC_BATCH: u8 = 0x10;
+/// Record type of the first batch and message with topics that are meant for the receiver (8 bytes each). Never stored or forwarded.
+pub const KIND_TOPIC_START: u8 = 0x11;
 
 const HEAD: usize = 3;
 const STATUS: usize = 24;

@@ -9,7 +9,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use palaver_gossip::engine::{
-    ClockReading, Command, Engine, EngineConfig, Event, Identity, Input, Member, OutgoingMessage, Output, Tags,
+    ClockReading, Command, Engine, EngineConfig, Event, Identity, Input, Lane, Member, OutgoingMessage, Output, Tags,
 };
 use palaver_gossip::{Error, NodeId, Status, Time, Vitals, first_incarnation};
 
@@ -271,8 +271,8 @@ impl ProductionNode {
 
     /// Let the engine deliver messages as if the event queue were empty.
     fn free_room(&mut self) {
-        if self.engine.queue_room() != [LANE_ROOM; 4] {
-            let _ = self.handle(Input::Command(Command::SetQueueRoom([LANE_ROOM; 4])), self.latest); // cannot fail
+        if self.engine.queue_room() != [LANE_ROOM; Lane::COUNT] {
+            let _ = self.handle(Input::Command(Command::SetQueueRoom([LANE_ROOM; Lane::COUNT])), self.latest); // cannot fail
         }
     }
 
@@ -285,7 +285,7 @@ impl ProductionNode {
         if let Some(sender) = self.engine.take_heartbeat_sender() {
             self.observe_exchange(sender);
         }
-        for event in output.events {
+        for event in output.events.into_iter().filter(|event| !event.is_for_topics()) {
             self.observe_event(&event);
             self.events.push(event);
         }

@@ -5,7 +5,7 @@
 use std::vec;
 
 use palaver_driver::DriverEvent;
-use palaver_gossip::engine::{Event, Payload};
+use palaver_gossip::engine::{Event, Lane, Payload};
 use pyo3::IntoPyObjectExt;
 use pyo3::exceptions::PyIndexError;
 use pyo3::prelude::*;
@@ -32,14 +32,14 @@ impl BroadcastRun {
         let (py, handle) = (driver.py(), driver.get().handle()?);
         let (mut events, mut objects) = (py.detach(|| handle.drain(true)).into_iter(), Vec::new());
         while let Some(event) = events.next() {
-            let DriverEvent::Engine(Event::Broadcast { origin, epoch, urgent, payload, number }) = event else {
+            let DriverEvent::Engine(Event::Broadcast { origin, epoch, lane, payload, number }) = event else {
                 objects.push(driver_event(py, event)?);
                 continue;
             };
-            let (stream, mut unread) = ((origin, epoch, urgent), vec![(payload, number)]);
-            while let [DriverEvent::Engine(Event::Broadcast { origin, epoch, urgent, payload, number }), ..] =
+            let (stream, mut unread) = ((origin, epoch, lane), vec![(payload, number)]);
+            while let [DriverEvent::Engine(Event::Broadcast { origin, epoch, lane, payload, number }), ..] =
                 events.as_mut_slice()
-                && (*origin, *epoch, *urgent) == stream
+                && (*origin, *epoch, *lane) == stream
             {
                 unread.push((std::mem::take(payload), *number));
                 events.next();
@@ -48,7 +48,7 @@ impl BroadcastRun {
                 driver: driver.clone().unbind(),
                 origin: id_text(py, &origin).into_py_any(py)?,
                 epoch: epoch.into_py_any(py)?,
-                urgent,
+                urgent: lane == Lane::Urgent,
                 unread: GilAwareMutex::new(unread.into_iter()),
             };
             objects.push(run.into_bound_py_any(py)?);

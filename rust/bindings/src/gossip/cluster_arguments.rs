@@ -7,7 +7,7 @@ use std::str::FromStr;
 
 use palaver_driver::Seed;
 use palaver_gossip::engine::{AdmissionPolicy, EngineConfig, Tags};
-use palaver_gossip::{AdmissionTicket, Error, PublicKey};
+use palaver_gossip::{AdmissionTicket, Error, MessageId, PublicKey};
 use pyo3::exceptions::PyOverflowError;
 use pyo3::prelude::*;
 use pyo3::types::PyTuple;
@@ -15,6 +15,7 @@ use pyo3::types::PyTuple;
 use crate::arguments::{BorrowedBytesArgument, BytesArgument};
 use crate::convert::{DictItems, TextArgument, text, with_rule};
 use crate::error::{ArgumentError, CoreException, CoreResult};
+use crate::exit;
 use crate::listed::ListArgument;
 
 /// Optional argument with a list of Ed25519 public keys.
@@ -127,4 +128,18 @@ pub(crate) fn tags(given: Option<DictItems<'_>>) -> CoreResult<Tags> {
         );
     }
     Ok(Tags::new(&pairs)?)
+}
+
+/// Convert a text argument whose default differs from every value, so that None is refused.
+pub(crate) fn given_text(given: &Bound<'_, PyAny>) -> PyResult<Option<String>> {
+    Ok(Some(given.extract::<TextArgument<'_>>()?.0.to_owned()))
+}
+
+/// Return the text that identifies the calling program.
+pub(crate) fn this_program(py: Python<'_>) -> PyResult<String> {
+    exit::call(&py.import(module_name!("program"))?.getattr("identify_program")?, ())?.extract()
+}
+
+pub(crate) fn program_hash(name: &str) -> u64 {
+    u64::from_le_bytes(*MessageId::of(name.as_bytes()).as_bytes().first_chunk().expect("an id has 16 bytes"))
 }

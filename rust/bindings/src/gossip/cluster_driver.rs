@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use palaver_driver::{Driver, FlushResult, NodeStopped, Resolver, Settings};
 use palaver_fork::ForkAwareMutex;
-use palaver_gossip::engine::{Ban, Command, Counters, Engine, EngineConfig};
+use palaver_gossip::engine::{AdmissionPolicy, Ban, Command, Counters, Engine, EngineConfig, Lane, Topic};
 use palaver_gossip::{ClusterTag, Vitals};
 use pyo3::exceptions::PyTimeoutError;
 use pyo3::prelude::*;
@@ -18,7 +18,8 @@ use crate::convert::{DictItems, NumberArgument, TextArgument, seconds, set_field
 use crate::error::{ArgumentError, CoreResult, StoppedError};
 use crate::gossip::broadcast_run::BroadcastRun;
 use crate::gossip::cluster_arguments::{
-    Address, PublicKeys, SeedArgument, admission, admission_ticket, configure, seed_list, tags as tags_of,
+    Address, PublicKeys, SeedArgument, admission, admission_ticket, configure, given_text, program_hash, seed_list,
+    tags as tags_of, this_program,
 };
 use crate::gossip::events;
 use crate::gossip::keys::KeyManager;
@@ -100,16 +101,16 @@ impl ClusterDriver {
 #[pymethods]
 impl ClusterDriver {
     #[new]
-    #[pyo3(signature = (keys, *, cluster = TextArgument("palaver"), name = TextArgument(""), metadata = None, state_dir = None, authorities = None,
+    #[pyo3(signature = (keys, *, cluster = None, name = TextArgument(""), metadata = None, state_dir = None, authorities = None,
                         allowed_keys = None, administrators = None, ticket = None, settings = None, queue = 4096,
                         blocked_after = NumberArgument(BLOCKED_AFTER), leave_after = Some(NumberArgument(30.0)), takes_links = true, tags = None,
-                        subscribe = false, wait_for_readers = false),
-           text_signature = "(keys, *, cluster='palaver', name='', metadata=None, state_dir=None, authorities=None, allowed_keys=None, administrators=None, ticket=None, settings=None, queue=4096, blocked_after=3.0, leave_after=30.0, takes_links=True, tags=None, subscribe=False, wait_for_readers=False)")]
+                        subscribe = false, wait_for_readers = false, program = None),
+           text_signature = "(keys, *, cluster='palaver', name='', metadata=None, state_dir=None, authorities=None, allowed_keys=None, administrators=None, ticket=None, settings=None, queue=4096, blocked_after=3.0, leave_after=30.0, takes_links=True, tags=None, subscribe=False, wait_for_readers=False, program=None)")]
     #[expect(clippy::too_many_arguments, reason = "by name in Python")]
     fn new(
         py: Python<'_>,
         keys: NativeObjectArgument<'_, KeyManager>,
-        cluster: TextArgument<'_>,
+        #[pyo3(from_py_with = given_text)] cluster: Option<String>,
         name: TextArgument<'_>,
         metadata: Option<NativeObjectArgument<'_, NodeMetadata>>,
         state_dir: Option<PathArgument>,
@@ -125,8 +126,16 @@ impl ClusterDriver {
         tags: Option<DictItems<'_>>,
         #[pyo3(from_py_with = boolean)] subscribe: bool,
         #[pyo3(from_py_with = boolean)] wait_for_readers: bool,
+        program: Option<TextArgument<'_>>,
     ) -> CoreResult<Self> {
-        let mut config = EngineConfig::new(cluster.0, admission(authorities, allowed_keys, administrators)?);
+        let admission = admission(authorities, allowed_keys, administrators)?;
+        let is_anonymous = cluster.is_none() && matches!(admission, AdmissionPolicy::Open { .. });
+        let mut config = EngineConfig::new(cluster.as_deref().unwrap_or("palaver"), admission);
+        config.program = match program {
+            Some(name) => Some(program_hash(name.0)),
+            None if is_anonymous => Some(program_hash(&this_program(py)?)),
+            None => None,
+        };
         configure(&mut config, settings)?;
         (config.takes_links, config.subscribes, config.waits_for_readers) = (takes_links, subscribe, wait_for_readers);
         let loopback = std::net::SocketAddr::from(([127, 0, 0, 1], 0)); // placeholder until `start`
@@ -220,6 +229,10 @@ impl ClusterDriver {
         BroadcastRun::drain(this)
     }
 
+    fn _take_woken_readers(&self) -> CoreResult<Vec<u64>> {
+        Ok(self.handle()?.take_woken_subscribers())
+    }
+
     fn release(&self) -> CoreResult<()> {
         self.handle()?.release();
         Ok(())
@@ -292,13 +305,20 @@ impl ClusterDriver {
         self.call(py, |driver| driver.join(seed_list(seeds)))
     }
 
-    #[pyo3(signature = (payload, *, urgent = false))]
+    #[pyo3(signature = (payload, *, urgent = false, topic = None))]
     fn broadcast(
         &self,
         payload: BorrowedBytesArgument<'_>,
         #[pyo3(from_py_with = boolean)] urgent: bool,
+        topic: Option<TextArgument<'_>>,
     ) -> CoreResult<()> {
-        Ok(self.handle()?.broadcast(urgent, &payload)?)
+        match topic {
+            None => Ok(self.handle()?.broadcast(Lane::of_broadcast(urgent), &payload)?),
+            Some(_) if urgent => {
+                Err(ArgumentError::new_err("a broadcast with a topic cannot be urgent; nothing was changed").into())
+            }
+            Some(topic) => Ok(self.handle()?.broadcast(Lane::Topic, &Topic::new(topic.0)?.message(&payload)?)?),
+        }
     }
 
     fn send(&self, py: Python<'_>, node_id: IdArgument, payload: BytesArgument) -> CoreResult<()> {

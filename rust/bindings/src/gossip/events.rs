@@ -2,8 +2,8 @@
 
 use std::os::fd::{AsRawFd, IntoRawFd};
 
-use palaver_driver::{DriverEvent, JoinProgress, Reachability};
-use palaver_gossip::engine::{Event, JoinCause, Member, MemberChange, Payload, RequestFailure, StreamStart};
+use palaver_driver::{DriverEvent, JoinProgress, Reachability, TopicEvent};
+use palaver_gossip::engine::{Event, JoinCause, Lane, Member, MemberChange, Payload, RequestFailure, StreamStart};
 use palaver_gossip::{NodeId, Status};
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
@@ -111,6 +111,13 @@ pub(crate) fn driver_event(py: Python<'_>, event: DriverEvent) -> PyResult<Bound
     }
 }
 
+pub(crate) fn topic_event(py: Python<'_>, event: TopicEvent) -> PyResult<Bound<'_, PyAny>> {
+    match event {
+        TopicEvent::Engine(event) => engine_event(py, event),
+        TopicEvent::Missed(count) => new_object(py, "BroadcastsLost", (count,)),
+    }
+}
+
 fn engine_event(py: Python<'_>, event: Event) -> PyResult<Bound<'_, PyAny>> {
     match event {
         Event::View(changes) => {
@@ -118,20 +125,22 @@ fn engine_event(py: Python<'_>, event: Event) -> PyResult<Bound<'_, PyAny>> {
             new_object(py, "ViewChanged", (PyTuple::new(py, changes)?,))
         }
         Event::Suspected { node, suspect } => new_object(py, "Suspected", (id_text(py, &node), suspect)),
-        Event::Broadcast { origin, epoch, urgent, payload, number } => {
+        Event::Broadcast { origin, epoch, lane, payload, number } => {
+            let urgent = lane == Lane::Urgent;
             broadcast_received(&id_text(py, &origin), &epoch.into_bound_py_any(py)?, urgent, payload, number)
         }
-        Event::BroadcastsLost { origin, epoch, urgent, first, count } => {
-            new_object(py, "BroadcastsLost", (count, id_text(py, &origin), first, urgent, epoch))
+        Event::BroadcastsLost { origin, epoch, lane, first, count } => {
+            new_object(py, "BroadcastsLost", (count, id_text(py, &origin), first, lane == Lane::Urgent, epoch))
         }
         Event::Subscribed { starts, unconfirmed } => {
-            let start = |&StreamStart { origin, epoch, urgent, first }| {
-                new_object(py, "StreamStart", (id_text(py, &origin), epoch, urgent, first))
+            let start = |&StreamStart { origin, epoch, lane, first }| {
+                new_object(py, "StreamStart", (id_text(py, &origin), epoch, lane == Lane::Urgent, first))
             };
-            let starts = starts.iter().map(start).collect::<PyResult<Vec<_>>>()?;
+            let starts =
+                starts.iter().filter(|start| start.lane != Lane::Topic).map(start).collect::<PyResult<Vec<_>>>()?;
             new_object(py, "Subscribed", (PyTuple::new(py, starts)?, id_tuple(py, &unconfirmed)?))
         }
-        Event::StreamInterrupted { origin, epoch } => {
+        Event::StreamInterrupted { origin, epoch, .. } => {
             new_object(py, "StreamInterrupted", (id_text(py, &origin), epoch))
         }
         Event::Message { origin, payload } => new_object(py, "MessageReceived", (id_text(py, &origin), payload)),

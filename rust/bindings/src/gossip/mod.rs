@@ -22,4 +22,5 @@ pub(crate) mod replay;
 mod shared_ring;
 pub(crate) mod signed_vitals;
 pub(crate) mod state_store;
+pub(crate) mod topic_reader;
 pub(crate) mod wal;

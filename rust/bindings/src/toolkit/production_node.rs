@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use palaver_driver::DriverEvent;
-use palaver_gossip::engine::{Command, Engine, EngineConfig, Identity};
+use palaver_gossip::engine::{Command, Engine, EngineConfig, Identity, Lane};
 use palaver_gossip::{Error, Status, Time, VersionedStatus};
 use palaver_toolkit::{self as toolkit, LocalMemberUpdate};
 use pyo3::prelude::*;
@@ -318,7 +318,7 @@ impl ProductionNode {
         #[pyo3(from_py_with = boolean)] urgent: bool,
         now: Option<NumberArgument>,
     ) -> CoreResult<()> {
-        self.command(py, now, Command::Broadcast { urgent, payload: payload.to_vec() })
+        self.command(py, now, Command::Broadcast { lane: Lane::of_broadcast(urgent), payload: payload.to_vec() })
     }
 
     #[pyo3(signature = (node_id, payload, *, now = None))]

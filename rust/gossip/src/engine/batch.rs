@@ -18,6 +18,7 @@ use std::sync::Arc;
 
 use super::message_receiving::message_weight;
 use super::wire::split_batches;
+use super::{EngineConfig, Topic};
 use crate::record::read_u64;
 use crate::signed_body::{MIN_BYTES, SignedBody};
 use crate::{BroadcastBuffer, Error, KeyManager};
@@ -35,36 +36,50 @@ pub(super) const STORAGE_OVERHEAD: usize = 96;
 
 /// Kind of messages. Each lane has its own order and its own room, so that a full lane does not hold up another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-#[repr(u8)]
 pub enum Lane {
     /// Broadcasts.
-    Ordinary = 0,
+    Ordinary,
     /// Urgent broadcasts, such as revocations.
-    Urgent = 1,
+    Urgent,
+    /// Broadcasts with a [`super::Topic`] in front. Members before version 5 of the protocol do not get this lane.
+    Topic,
     /// Messages to one member.
-    Direct = 2,
+    Direct,
     /// Requests to one member, and their replies.
-    Request = 3,
+    Request,
 }
 
 impl Lane {
-    /// All lanes, in the order of their numbers.
-    pub const ALL: [Self; 4] = [Self::Ordinary, Self::Urgent, Self::Direct, Self::Request];
-    /// Lanes whose messages go to all members.
-    pub const BROADCASTS: [Self; 2] = [Self::Ordinary, Self::Urgent];
+    /// Number of lanes.
+    pub const COUNT: usize = 5;
+    /// All lanes, in the order of their indexes.
+    pub const ALL: [Self; Self::COUNT] = [Self::Ordinary, Self::Urgent, Self::Topic, Self::Direct, Self::Request];
+    /// Lanes whose messages go to all members, in the order of their indexes.
+    pub const BROADCASTS: [Self; 3] = [Self::Ordinary, Self::Urgent, Self::Topic];
+    /// All lanes, in the order of their numbers in packets.
+    const ON_THE_WIRE: [Self; Self::COUNT] = [Self::Ordinary, Self::Urgent, Self::Direct, Self::Request, Self::Topic];
 
-    /// Return the lane of a broadcast.
+    /// Return the lane of a broadcast without a topic.
     pub fn of_broadcast(is_urgent: bool) -> Self {
         if is_urgent { Self::Urgent } else { Self::Ordinary }
     }
 
     /// Return whether the messages of this lane go to all members.
     pub fn is_broadcast(self) -> bool {
-        self <= Self::Urgent
+        self <= Self::Topic
+    }
+
+    /// Return the maximum size of a message, in bytes.
+    pub fn max_message(self) -> usize {
+        EngineConfig::MAX_MESSAGE + if self == Self::Topic { Topic::MAX_HEAD } else { 0 }
+    }
+
+    pub(super) fn encode(self) -> u8 {
+        Self::ON_THE_WIRE.iter().position(|lane| *lane == self).expect("the table has all lanes") as u8
     }
 
     pub(super) fn decode(byte: u8) -> Result<Self, Error> {
-        Self::ALL.get(usize::from(byte)).copied().ok_or(Error::Decode("a lane must be from 0 to 3"))
+        Self::ON_THE_WIRE.get(usize::from(byte)).copied().ok_or(Error::Decode("a lane must be from 0 to 4"))
     }
 }
 
@@ -280,7 +295,7 @@ impl BatchWriter {
 
     fn write_header(&mut self, is_continuation: bool) {
         self.open.extend_from_slice(&self.epoch.to_le_bytes());
-        self.open.push(self.lane as u8);
+        self.open.push(self.lane.encode());
         self.open.extend_from_slice(&self.next_batch.to_le_bytes());
         self.open.extend_from_slice(&self.next_message.to_le_bytes());
         self.open.push(u8::from(is_continuation));

@@ -78,6 +78,8 @@ pub struct EngineConfig {
     pub subscribes: bool,
     /// Whether broadcasts wait for every reachable reader, however slow. Otherwise, a reader that delays the others can lose broadcasts.
     pub waits_for_readers: bool,
+    /// Hash of the program, for a cluster that has neither a name of its own nor admission rules. See `programs.rs`.
+    pub program: Option<u64>,
     /// Protocol switches that only tests and simulations change.
     pub rules: SafetyRuleSwitches,
 }
@@ -87,8 +89,8 @@ impl EngineConfig {
     pub const MAX_SEEDS: usize = 64;
     /// Maximum size of a broadcast, message, request or reply, in bytes.
     pub const MAX_MESSAGE: usize = 64 << 10;
-    /// Lowest and highest supported version of the protocol. Nodes whose ranges do not overlap refuse each other.
-    pub const VERSIONS: (u8, u8) = (4, 4);
+    /// Lowest and highest supported version of the protocol. Nodes whose ranges do not overlap refuse each other. Version 5 adds topics.
+    pub const VERSIONS: (u8, u8) = (4, 5);
 
     /// Return the default settings for the cluster with this name and admission policy.
     pub fn new(cluster: &str, admission: AdmissionPolicy) -> Self {
@@ -127,6 +129,7 @@ impl EngineConfig {
             allows_aes: false,
             subscribes: false,
             waits_for_readers: false,
+            program: None,
             rules: SafetyRuleSwitches::default(),
         }
     }

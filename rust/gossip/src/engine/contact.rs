@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use super::EngineConfig;
+use super::{EngineConfig, Lane};
 use crate::membership::StoredRecord;
 use crate::node_record::{StreamPositions, TagsField};
 use crate::{AdmissionTicket, ClusterTag, Hello, NodeId, NodeRecord, VersionedStatus};
@@ -20,6 +20,7 @@ pub(super) struct VerifiedNodeRecord {
     pub(super) exchange_key: Option<[u8; 32]>,
     /// Range of protocol versions. A record that a program has made with [`NodeRecord::sign`] names none, and fits any node.
     pub(super) versions: (u8, u8),
+    pub(super) program: Option<u64>,
     /// Hash of the member's region and zone, or zero if both are unknown.
     pub(super) zone: u64,
     pub(super) ticket: Option<Box<AdmissionTicket>>,
@@ -40,6 +41,7 @@ impl VerifiedNodeRecord {
             epoch: handshake_info.map_or(0, |info| info.epoch),
             exchange_key: handshake_info.map(|info| info.exchange_key),
             versions: handshake_info.map_or(EngineConfig::VERSIONS, |info| info.versions),
+            program: handshake_info.and_then(|info| info.program),
             zone: record.metadata().zone_hash(),
             ticket: record.admission().map(|ticket| Box::new(*ticket)),
             tags: record.tags.clone(),
@@ -50,6 +52,11 @@ impl VerifiedNodeRecord {
 
     pub(super) fn bytes(&self) -> &[u8] {
         &self.stored.bytes
+    }
+
+    /// Return whether the member's release knows a lane.
+    pub(super) fn has_lane(&self, lane: Lane) -> bool {
+        lane != Lane::Topic || self.versions.1 >= 5
     }
 
     /// Return whether `body` is an older record of the same member. The signature of such a record does not matter.

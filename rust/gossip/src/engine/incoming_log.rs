@@ -6,11 +6,12 @@ use super::batch::{Batch, Fragment, Lane};
 use super::routes::Route;
 use super::stream_bounds::StreamState;
 use super::wire::{Acknowledgement, DataHeader, SPAN};
-use super::{EngineConfig, Payload, burst, message_weight};
+use super::{EngineConfig, Payload, Topic, burst, message_weight};
 use crate::Time;
 
-/// Maximum size of a message in a log, in bytes: a payload, and the header of a request.
-const MAX_MESSAGE: usize = EngineConfig::MAX_MESSAGE + super::requests::MAX_HEAD;
+/// Maximum size of a message in a log, in bytes: a payload, and a topic or the shorter header of a request.
+const MAX_MESSAGE: usize = EngineConfig::MAX_MESSAGE + Topic::MAX_HEAD;
+const _: () = assert!(super::requests::MAX_HEAD <= Topic::MAX_HEAD);
 
 /// Next thing that the application gets from a log.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -46,7 +46,7 @@ impl Engine {
             record::KIND_CERTIFICATE => self.handle_certificate(FailureCertificate::decode(part.body())?),
             record::KIND_BAN => self.handle_ban(Ban::decode(part.body(), self.cluster)?)?,
             record::KIND_VITALS => self.handle_vitals(part)?,
-            record::KIND_BATCH => self.handle_forwarded(part.body(), true)?,
+            record::KIND_BATCH | record::KIND_TOPIC_BATCH => self.handle_forwarded(part.body(), true)?,
             record::KIND_EXPECTED_SIZE => self.adopt_expected_size(part.body()),
             record::KIND_ACCUSATION if self.is_other_protocol() => {
                 self.handle_simulated_accusation(Accusation::decode(part.body())?);
@@ -100,6 +100,7 @@ impl Engine {
         self.table.check_capacity_for(&id)?;
         self.merge_status(&id, contact.precedence);
         self.table.store_record(&id, Arc::clone(&contact.stored));
+        self.record_program(contact);
         self.tombstones.remove(&id);
         self.admission_deadlines.remove(&id);
         let before = self.contacts.insert(id, Arc::clone(contact));

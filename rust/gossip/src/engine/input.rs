@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use super::{AdmissionPolicy, Ban, PackedPayloads};
+use super::{AdmissionPolicy, Ban, Lane, PackedPayloads};
 use crate::{AdmissionTicket, MapHandle, NodeId, NodeMetadata, Status, Time, Vitals};
 
 /// The current time, by the monotonic clock and by the wall clock.
@@ -49,19 +49,19 @@ pub enum Command {
     Leave,
     /// Leave as [`Command::Leave`] does, but wait for slow readers for nearly this many seconds.
     LeaveWithin(f64),
-    /// Broadcast a payload of at most [`super::EngineConfig::MAX_MESSAGE`] bytes. Each member of the view gets it once and in order, or
+    /// Broadcast a payload of at most [`Lane::max_message`] bytes. Each member of the view gets it once and in order, or
     /// [`super::Event::BroadcastsLost`] in its place. Fails without [`super::Engine::room`]; [`super::Event::Writable`] then follows.
     Broadcast {
-        /// Whether the broadcast uses the urgent lane, which a backlog of ordinary broadcasts does not delay.
-        urgent: bool,
+        /// One of [`Lane::BROADCASTS`]. A backlog in one lane does not delay the others.
+        lane: Lane,
         /// Payload.
         payload: Vec<u8>,
     },
     /// Broadcast payloads that the caller has accepted according to an earlier [`super::Engine::room`], even if the room has shrunk.
     TakeBroadcasts {
-        /// Whether the broadcasts use the urgent lane.
-        urgent: bool,
-        /// Payloads of at most [`super::EngineConfig::MAX_MESSAGE`] bytes.
+        /// One of [`Lane::BROADCASTS`].
+        lane: Lane,
+        /// Payloads of at most [`Lane::max_message`] bytes.
         payloads: Vec<PackedPayloads>,
     },
     /// Report [`super::Event::Flushed`] once all messages so far are acknowledged.
@@ -100,9 +100,9 @@ pub enum Command {
         /// Whether the request fails, with the payload as the reason.
         is_refusal: bool,
     },
-    /// Set how much the application's queue can still take in each [`super::Lane`], in units of [`super::message_weight`]. Without room,
+    /// Set how much the application's queue can still take in each [`Lane`], in units of [`super::message_weight`]. Without room,
     /// messages wait, and their origins slow down. The last batch may exceed the room. Unlimited at first.
-    SetQueueRoom([usize; 4]),
+    SetQueueRoom([usize; Lane::COUNT]),
     /// Replace this node's tags.
     SetTags(super::Tags),
     /// Replicate the shared map in this replica. No effect if the map is open already.

@@ -15,7 +15,7 @@ use crate::{Error, NodeId, NodeRecord, Status, Time, record};
 pub(super) struct SeedState {
     pub(super) configured: Vec<SocketAddr>,
     /// Addresses of members that were saved before the last restart.
-    remembered: Vec<SocketAddr>,
+    pub(super) remembered: Vec<SocketAddr>,
     /// Member last found at each address. This cache avoids a search through all members, which would dominate the work of an idle node.
     occupants: HashMap<SocketAddr, NodeId>,
     /// Nodes that have made contact during the join, and have not been asked for their membership.

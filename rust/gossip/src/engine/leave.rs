@@ -88,7 +88,7 @@ impl Engine {
 
     /// Return whether enough members have acknowledged the departure, and pending broadcasts have been sent.
     fn is_departure_complete(&self) -> bool {
-        let kinds = [record::KIND_BATCH, record::KIND_BAN];
+        let kinds = [record::KIND_BATCH, record::KIND_TOPIC_BATCH, record::KIND_BAN];
         // An origin that has left has flushed its own batches. Where workers come and go, such batches would delay each departure by seconds.
         let departed = self.incoming.logs.keys().filter(|(origin, ..)| self.has_status(origin, Status::Left));
         let flushed: BTreeSet<NodeId> = departed.map(|(origin, _, lane)| batch_subject(origin, *lane)).collect();

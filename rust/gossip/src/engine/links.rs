@@ -52,14 +52,20 @@ impl RealOrSimulatedLinks {
 
     /// Return the epoch, X25519 key and protocol versions that this node publishes in its record.
     pub(super) fn handshake_info(&self, config: &EngineConfig) -> KeyExchangeParams {
-        let (versions, takes_links) = (config.rules.versions, config.takes_links);
+        let (versions, takes_links, program) = (config.rules.versions, config.takes_links, config.program);
         match self {
             Self::Pairwise(links) => {
                 let hello = links.hello();
-                KeyExchangeParams { epoch: hello.epoch(), exchange_key: *hello.exchange_key(), versions, takes_links }
+                KeyExchangeParams {
+                    epoch: hello.epoch(),
+                    exchange_key: *hello.exchange_key(),
+                    versions,
+                    takes_links,
+                    program,
+                }
             }
             Self::Simulated(links) => {
-                KeyExchangeParams { epoch: links.epoch, exchange_key: [1; 32], versions, takes_links }
+                KeyExchangeParams { epoch: links.epoch, exchange_key: [1; 32], versions, takes_links, program }
             }
         }
     }

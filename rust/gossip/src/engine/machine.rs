@@ -4,7 +4,6 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use super::batch::Lane;
 use super::budget::SignatureBudget;
 use super::config::{DetectionProtocol, EngineConfig};
 use super::contact::VerifiedNodeRecord;
@@ -26,6 +25,7 @@ use super::partition::PartitionDetector;
 use super::payload::PackedPayloads;
 use super::probe::{LocalHealth, ProbeTracker};
 use super::probe_order::ProbeOrder;
+use super::programs::KnownPrograms;
 use super::requests::PendingRequests;
 use super::roll_call::RollCall;
 use super::round_trip::RttEstimator;
@@ -108,6 +108,7 @@ pub struct Engine {
     pub(super) syncs: AntiEntropyState,
     pub(super) seeds: SeedState,
     pub(super) diagnosis: JoinDiagnosis,
+    pub(super) programs: KnownPrograms,
     pub(super) leaving: LeaveProgress,
     /// Status that the application last saw for each member whose change has not been reported yet.
     pub(super) status_before: HashMap<NodeId, Option<ShownStatus>, IdHashBuilder>,
@@ -201,6 +202,7 @@ impl Engine {
             syncs: AntiEntropyState::default(),
             seeds: SeedState::default(),
             diagnosis: JoinDiagnosis::default(),
+            programs: KnownPrograms::default(),
             leaving: LeaveProgress::default(),
             status_before: HashMap::with_hasher(hasher),
             row_journal: None,
@@ -345,13 +347,11 @@ impl Engine {
             Command::Restore(records) => self.restore(&records)?,
             Command::Leave => self.leave(self.config.leave_timeout),
             Command::LeaveWithin(timeout) => self.leave(timeout),
-            Command::Broadcast { urgent, payload } => self.broadcast(urgent, &payload)?,
-            Command::TakeBroadcasts { urgent, payloads } => {
-                let too_long =
-                    |payload: &[u8]| Error::check_size("broadcast", payload.len(), EngineConfig::MAX_MESSAGE);
+            Command::Broadcast { lane, payload } => self.broadcast(lane, &payload)?,
+            Command::TakeBroadcasts { lane, payloads } => {
+                let too_long = |payload: &[u8]| Error::check_size("broadcast", payload.len(), lane.max_message());
                 payloads.iter().flat_map(PackedPayloads::iter).try_for_each(too_long)?;
-                let key = (Lane::of_broadcast(urgent), None);
-                payloads.iter().flat_map(PackedPayloads::iter).for_each(|payload| self.append(key, payload));
+                payloads.iter().flat_map(PackedPayloads::iter).for_each(|payload| self.append((lane, None), payload));
             }
             Command::Flush { id, timeout } => self.flush(Some(id), timeout, timeout),
             Command::Send { to, payload } => self.send_message(to, &payload)?,

@@ -52,7 +52,7 @@ pub(super) type StreamKey = (NodeId, u64, Lane);
 pub(super) struct IncomingMessages {
     pub(super) logs: BTreeMap<StreamKey, IncomingLog>,
     /// Room in the application's queue for each lane, in units of [`message_weight`].
-    room: [usize; 4],
+    room: [usize; Lane::COUNT],
     waiting_bytes: usize,
     retained_bytes: usize,
     owed_acknowledgements: BTreeSet<StreamKey>,
@@ -64,7 +64,7 @@ impl Default for IncomingMessages {
     fn default() -> Self {
         Self {
             logs: BTreeMap::new(),
-            room: [usize::MAX; 4],
+            room: [usize::MAX; Lane::COUNT],
             waiting_bytes: 0,
             retained_bytes: 0,
             owed_acknowledgements: BTreeSet::new(),
@@ -194,7 +194,6 @@ impl Engine {
         let (origin, epoch, lane) = *key;
         let room = &mut self.incoming.room[lane as usize];
         *room = room.saturating_sub(delivery.weight());
-        let urgent = lane == Lane::Urgent;
         let event = match delivery {
             Delivery::Message { payload, .. } if lane == Lane::Request => {
                 return self.handle_request_or_reply(key, &payload.into_vec());
@@ -202,18 +201,18 @@ impl Engine {
             Delivery::Message { payload, .. } if lane == Lane::Direct => {
                 Event::Message { origin, payload: payload.into_vec() }
             }
-            Delivery::Message { number, payload } => Event::Broadcast { origin, epoch, urgent, payload, number },
+            Delivery::Message { number, payload } => Event::Broadcast { origin, epoch, lane, payload, number },
             Delivery::Gap { first, count } if lane.is_broadcast() => {
-                Event::BroadcastsLost { origin, epoch, urgent, first, count }
+                Event::BroadcastsLost { origin, epoch, lane, first, count }
             }
             Delivery::Gap { .. } => return, // the sender has been told
-            Delivery::Interruption => Event::StreamInterrupted { origin, epoch },
+            Delivery::Interruption => Event::StreamInterrupted { origin, epoch, lane },
         };
         self.output.events.push(event);
     }
 
     /// Set the room in the application's queue for each lane, and deliver what has waited for it.
-    pub(super) fn set_queue_room(&mut self, room: [usize; 4]) {
+    pub(super) fn set_queue_room(&mut self, room: [usize; Lane::COUNT]) {
         let before = std::mem::replace(&mut self.incoming.room, room);
         let was_blocked = |lane: Lane| before[lane as usize] == 0 && room[lane as usize] > 0;
         if !Lane::ALL.into_iter().any(was_blocked) {
@@ -232,7 +231,7 @@ impl Engine {
     }
 
     /// Return the room that is left in the application's queue for each lane.
-    pub fn queue_room(&self) -> [usize; 4] {
+    pub fn queue_room(&self) -> [usize; Lane::COUNT] {
         self.incoming.room
     }
 
@@ -353,12 +352,17 @@ impl Engine {
         }
     }
 
+    /// Return whether a member's release knows a lane.
+    pub(super) fn has_lane(&self, id: &NodeId, lane: Lane) -> bool {
+        self.contacts.get(id).is_some_and(|contact| contact.has_lane(lane))
+    }
+
     /// Ask a random member for the batches from a hole on. Return false if no member can be asked.
     fn ask_for_repair(&mut self, key: &StreamKey) -> bool {
         let (origin, epoch, lane) = *key;
         let members = self.peers.ids();
         let (before, from_there) = members.split_at(self.target_rng.below(members.len().max(1)).min(members.len()));
-        let can_help = |id: &&NodeId| **id != origin && self.is_reachable(id);
+        let can_help = |id: &&NodeId| **id != origin && self.is_reachable(id) && self.has_lane(id, lane);
         let Some(helper) = from_there.iter().chain(before).find(can_help).copied() else { return false };
         let Some(log) = self.incoming.logs.get_mut(key) else { return false };
         let from = log.next();

@@ -76,23 +76,23 @@ impl Engine {
         StreamPositions(Lane::BROADCASTS.map(end_of))
     }
 
-    /// Return the room for ordinary or urgent broadcasts, in bytes. A broadcast is accepted if any room is left.
-    pub fn room(&self, urgent: bool) -> usize {
-        let used = self.outgoing.logs.get(&(Lane::of_broadcast(urgent), None)).map_or(0, OutgoingLog::needed_bytes);
+    /// Return the room in a lane of broadcasts, in bytes. A broadcast is accepted if any room is left.
+    pub fn room(&self, lane: Lane) -> usize {
+        let used = self.outgoing.logs.get(&(lane, None)).map_or(0, OutgoingLog::needed_bytes);
         LOG_BYTES.saturating_sub(used)
     }
 
     /// Take a broadcast. Fails if the payload is too long, the lane has no room, or the node is leaving.
-    pub(super) fn broadcast(&mut self, urgent: bool, payload: &[u8]) -> Result<(), Error> {
-        Error::check_size("broadcast", payload.len(), EngineConfig::MAX_MESSAGE)?;
+    pub(super) fn broadcast(&mut self, lane: Lane, payload: &[u8]) -> Result<(), Error> {
+        Error::check_size("broadcast", payload.len(), lane.max_message())?;
         if self.leaving.has_begun() {
             return Err(Error::Stopped);
         }
-        if self.room(urgent) == 0 {
-            self.await_room((Lane::of_broadcast(urgent), None));
+        if self.room(lane) == 0 {
+            self.await_room((lane, None));
             return Err(Error::Backlog);
         }
-        self.append((Lane::of_broadcast(urgent), None), payload);
+        self.append((lane, None), payload);
         Ok(())
     }
 
@@ -123,7 +123,7 @@ impl Engine {
 
     pub(super) fn has_room(&self, key: LogKey) -> bool {
         if key.0.is_broadcast() {
-            return self.room(key.0 == Lane::Urgent) >= WRITABLE_BYTES;
+            return self.room(key.0) >= WRITABLE_BYTES;
         }
         let used = self.outgoing.logs.get(&key).map_or(0, OutgoingLog::needed_bytes);
         let total =
@@ -194,7 +194,8 @@ impl Engine {
         // The sender of a message to one member is told of the death, and may have given the work to another member.
         let may_return = key.0.is_broadcast() && (self.is_current_member(id) || self.has_status(id, Status::Dead));
         let was_member = self.is_current_member(id) || self.outgoing.witnessed_deaths.contains(id);
-        let needs_cursor = is_member || (may_return && was_member);
+        let has_lane = contact.is_none_or(|contact| contact.has_lane(key.0));
+        let needs_cursor = has_lane && (is_member || (may_return && was_member));
         let Some(log) = self.outgoing.logs.get_mut(&key) else { return };
         let current = log.cursors.get(id).map(|cursor| (cursor.epoch, cursor.is_dead, cursor.may_return));
         if current == epoch.map(|epoch| (epoch, !is_member, may_return)) || (current.is_none() && !needs_cursor) {
@@ -236,11 +237,12 @@ impl Engine {
     pub(super) fn gossip_batch(&mut self, origin: &NodeId, lane: Lane, batch: &[u8]) {
         let subject = batch_subject(origin, lane);
         let priority = Priority::of_broadcast(lane == Lane::Urgent);
-        self.queue(subject, priority, &record::framed(record::KIND_BATCH, batch), NO_LIMIT);
+        let kind = if lane == Lane::Topic { record::KIND_TOPIC_BATCH } else { record::KIND_BATCH };
+        self.queue(subject, priority, &record::framed(kind, batch), NO_LIMIT);
     }
 }
 
 /// Return the subject under which the gossip buffer keeps the newest batch of an origin and lane.
 pub(super) fn batch_subject(origin: &NodeId, lane: Lane) -> NodeId {
-    NodeId::from_bytes(*MessageId::of(&[&origin.as_bytes()[..], &[lane as u8]].concat()).as_bytes())
+    NodeId::from_bytes(*MessageId::of(&[&origin.as_bytes()[..], &[lane.encode()]].concat()).as_bytes())
 }

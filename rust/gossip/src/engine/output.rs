@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use super::{Payload, RequestFailure};
+use super::{Lane, Payload, RequestFailure};
 use crate::{NodeId, NodeRecord, Status, Time};
 
 /// Actions from one or more calls of `handle`. The caller must clear it after processing.
@@ -67,11 +67,11 @@ pub enum Event {
         origin: NodeId,
         /// Epoch of the origin's start. No broadcast of an earlier start follows one of a later start.
         epoch: u64,
-        /// Whether the sender has marked the broadcast as urgent.
-        urgent: bool,
+        /// Lane of the broadcast.
+        lane: Lane,
         /// Payload.
         payload: Payload,
-        /// Number of the broadcast among those of its origin's process with the same urgency.
+        /// Number of the broadcast among those of its origin's process in the same lane.
         number: u64,
     },
     /// Broadcasts that will not arrive, in their place among the broadcasts of their origin.
@@ -80,8 +80,8 @@ pub enum Event {
         origin: NodeId,
         /// Epoch of the origin's start.
         epoch: u64,
-        /// Whether the broadcasts were urgent.
-        urgent: bool,
+        /// Lane of the broadcasts.
+        lane: Lane,
         /// Number of the first one.
         first: u64,
         /// Number of lost broadcasts.
@@ -101,6 +101,8 @@ pub enum Event {
         origin: NodeId,
         /// Epoch of the start that has failed.
         epoch: u64,
+        /// [`Lane::Topic`], or [`Lane::Ordinary`] for the broadcasts without a topic. Each has an event of its own.
+        lane: Lane,
     },
     /// Message from another member to this node alone.
     Message {
@@ -237,6 +239,17 @@ pub enum JoinCause {
     Ended,
 }
 
+impl Event {
+    /// Return whether the event is only for the subscribers of topics.
+    pub fn is_for_topics(&self) -> bool {
+        matches!(
+            self,
+            Self::Broadcast { lane, .. } | Self::BroadcastsLost { lane, .. } | Self::StreamInterrupted { lane, .. }
+            if *lane == Lane::Topic
+        )
+    }
+}
+
 /// First broadcast that is meant for this node, in one lane of one start of a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StreamStart {
@@ -244,8 +257,8 @@ pub struct StreamStart {
     pub origin: NodeId,
     /// Epoch of the member's start.
     pub epoch: u64,
-    /// Whether the lane is that of urgent broadcasts.
-    pub urgent: bool,
+    /// Lane of the broadcast.
+    pub lane: Lane,
     /// Number of the broadcast.
     pub first: u64,
 }

@@ -146,6 +146,9 @@ impl Engine {
         }
         match self.links.open(rest) {
             Ok(Some(opened)) if opened.sender == contact.id => {
+                if self.refuses_program(&contact, &opened) {
+                    return Err(NOT_ADMITTED);
+                }
                 self.handle_node_record(body)?; // the encrypted packet proves that the sender owns the record
                 if transport == Transport::Udp {
                     self.record_seed_address(from, &contact);
@@ -248,7 +251,7 @@ impl Engine {
         if !self.may_answer(&contact.id) {
             return;
         }
-        let message = Message::Gossip { records: &[] };
+        let message = Message::GREETING_ANSWER;
         if let Ok(sealed) = self.links.seal(&contact.id, message.kind(), message.to_packet()) {
             let packet = self.prepend_own_record(&sealed);
             if packet.len() <= received {

@@ -45,6 +45,18 @@ impl Payload {
         }
     }
 
+    /// Remove the first `count` bytes, which must exist.
+    pub(super) fn skip(&mut self, count: usize) {
+        match &mut self.0 {
+            Storage::Owned(bytes) => drop(bytes.drain(..count)),
+            Storage::Shared(_, [first, second]) => {
+                let of_first = count.min(first.len());
+                first.start += of_first as u32;
+                second.start += (count - of_first) as u32;
+            }
+        }
+    }
+
     /// Append a copy of a fragment.
     pub(super) fn append(&mut self, fragment: &[u8]) {
         match &mut self.0 {

@@ -54,7 +54,7 @@ impl IncomingMessages {
         let start_of = |(&(origin, epoch, lane), log): (&StreamKey, &IncomingLog)| StreamStart {
             origin,
             epoch,
-            urgent: lane == Lane::Urgent,
+            lane,
             first: log.first_message(),
         };
         later.map(start_of).collect()
@@ -69,7 +69,8 @@ impl Engine {
             return true;
         }
         let (origin, epoch, lane) = key;
-        if self.contacts.get(&origin).is_none_or(|contact| contact.epoch != epoch) {
+        let has_lane = self.has_lane(&origin, lane) && self.own.contact.has_lane(lane);
+        if !has_lane || self.contacts.get(&origin).is_none_or(|contact| contact.epoch != epoch) {
             return false;
         }
         let mut log = IncomingLog::new(self.clock.now);
@@ -140,7 +141,7 @@ impl Engine {
                 }
                 let is_interrupted =
                     std::mem::replace(&mut log.state.failure, failure) < failure && !log.state.has_ended;
-                log.owes_interruption |= is_interrupted && subscribes && key.2 == Lane::Ordinary;
+                log.owes_interruption |= is_interrupted && subscribes && matches!(key.2, Lane::Ordinary | Lane::Topic);
                 log.state.superseded_at = (!is_current).then(|| log.state.superseded_at.unwrap_or(now));
                 log.state.is_closed &= !is_current;
             });

@@ -133,9 +133,10 @@ impl Engine {
             let cursor = self.open_log((lane, None)).cursors.get(sender);
             cursor.filter(|cursor| cursor.epoch == epoch).map(|cursor| cursor.start)
         };
-        if let [Some(ordinary), Some(urgent)] = Lane::BROADCASTS.map(start_in) {
-            let records = self.piggybacked_records(sender, StreamPositions::BYTES);
-            self.send(sender, &Message::Starts { starts: StreamPositions([ordinary, urgent]), records: &records });
+        if let [Some(ordinary), Some(urgent), topic] = Lane::BROADCASTS.map(start_in) {
+            let starts = StreamPositions([ordinary, urgent, topic.unwrap_or_default()]);
+            let records = self.piggybacked_records(sender, StreamPositions::MAX_BYTES);
+            self.send(sender, &Message::Starts { starts, records: &records });
         }
     }
 

@@ -20,7 +20,7 @@
 //! | 31 | tags request | member (16), hash of its tags (32) |
 //! | 32 | tags | member (16), its tags |
 //! | 33 | starts request | – |
-//! | 34 | starts | first batch and first message for the receiver (8 each), of ordinary and of urgent broadcasts; records |
+//! | 34 | starts | first batch and first message for the receiver (8 each), of ordinary and of urgent broadcasts; records, of which the first may have those of topics |
 //! | 35 | timed data | sending time in milliseconds of Unix time (8); as data |
 //! | 36 | page request | position: pass (1), member (16); low bits of 64 bucket sums from the member's bucket on (4 each) |
 //! | 37 | page | the request's position (17), the next position (17), records |
@@ -37,7 +37,7 @@
 
 use super::batch::{Lane, MAX_NUMBER, MAX_SIGNED};
 use crate::node_record::StreamPositions;
-use crate::record::read_u64;
+use crate::record::{self, read_u64};
 use crate::{Error, NodeId, PairwiseLinks, Vitals, read_buckets, write_buckets};
 
 /// Length of a ping or ack without records, in bytes.
@@ -80,6 +80,11 @@ pub(super) enum Message<'a> {
     StartsRequest,
     Starts { starts: StreamPositions, records: &'a [u8] },
     TimedData { sent_at: u64, header: DataHeader, batches: &'a [u8] },
+}
+
+impl Message<'_> {
+    /// Answer to a greeting, which follows the record of its sender.
+    pub(super) const GREETING_ANSWER: Self = Self::Gossip { records: &[] };
 }
 
 /// Number of bucket sums in a page request.
@@ -201,7 +206,7 @@ pub(super) fn split_batches(mut rest: &[u8]) -> impl Iterator<Item = Result<&[u8
 }
 
 fn write_numbers(out: &mut Vec<u8>, lane: Lane, numbers: &[u64]) {
-    out.push(lane as u8);
+    out.push(lane.encode());
     numbers.iter().for_each(|number| out.extend_from_slice(&number.to_le_bytes()));
 }
 
@@ -214,6 +219,18 @@ fn read_numbers<const N: usize>(payload: &[u8]) -> Result<(Lane, [u64; N], &[u8]
         return Err(Error::Decode("the numbers in a message about a log must not exceed 2^62"));
     }
     Ok((Lane::decode(head[0])?, numbers, rest))
+}
+
+/// Return the positions at the start of a payload, and the records that follow them.
+fn read_starts(payload: &[u8]) -> Option<(StreamPositions, &[u8])> {
+    let (starts, records) = payload.split_at_checked(StreamPositions::BYTES)?;
+    let starts = StreamPositions::decode(starts)?;
+    match record::split(records).next() {
+        Some(Ok(first)) if first.kind == record::KIND_TOPIC_START => {
+            Some((starts.with_topic(first.body())?, &records[first.whole.len()..]))
+        }
+        _ => Some((starts, records)),
+    }
 }
 
 /// Payload of a ping or ack: probe nonce, hash of the sender's membership table, its load, and piggybacked gossip.
@@ -294,6 +311,7 @@ impl<'a> Message<'a> {
             Self::Map { payload } => out.extend_from_slice(payload),
             Self::Starts { starts, records } => {
                 starts.write(&mut out);
+                starts.topic_bytes().inspect(|bytes| record::write(&mut out, record::KIND_TOPIC_START, bytes));
                 out.extend_from_slice(records);
             }
             Self::TimedData { sent_at, header, batches } => {
@@ -413,9 +431,8 @@ impl<'a> Message<'a> {
             }
             33 => Self::StartsRequest,
             34 => {
-                let split = payload.split_at_checked(StreamPositions::BYTES);
-                let parsed = split.and_then(|(starts, records)| Some((StreamPositions::decode(starts)?, records)));
-                let (starts, records) = parsed.ok_or(Error::Decode("starts must be four numbers of at most 2^62"))?;
+                let (starts, records) =
+                    read_starts(payload).ok_or(Error::Decode("starts must be pairs of numbers of at most 2^62"))?;
                 Self::Starts { starts, records }
             }
             35 => {
@@ -499,7 +516,8 @@ mod tests {
             Message::Tags { subject, tags: b"t" },
             Message::Map { payload: b"m" },
             Message::StartsRequest,
-            Message::Starts { starts: StreamPositions([(1, 2), (3, 4)]), records: b"r" },
+            Message::Starts { starts: StreamPositions([(1, 2), (3, 4), (0, 0)]), records: b"r" },
+            Message::Starts { starts: StreamPositions([(1, 2), (3, 4), (5, 6)]), records: b"r" },
             Message::TimedData {
                 sent_at: 6,
                 header: DataHeader { lane, serial: 1, start: (2, 3), cursor: 4, oldest: 5 },

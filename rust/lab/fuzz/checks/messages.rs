@@ -4,7 +4,7 @@
 //! well-formed up to its payload, so that random input gets past the decoders. A type above 127 sends the payload alone.
 
 use palaver_gossip::engine::{
-    AdmissionPolicy, ClockReading, Command, Engine, EngineConfig, Event, Identity, Input, Output, Tags,
+    AdmissionPolicy, ClockReading, Command, Engine, EngineConfig, Event, Identity, Input, Lane, Output, Tags,
 };
 use palaver_gossip::{ClusterTag, IdHashBuilder, KeyManager, NodeMetadata, PairwiseLinks, Time};
 
@@ -54,7 +54,7 @@ impl Pair {
         for command in [
             Command::Join(Vec::new()),
             Command::Restore(engine(8).snapshot()),
-            Command::Broadcast { urgent: false, payload: vec![0; 1 << 16] },
+            Command::Broadcast { lane: Lane::Ordinary, payload: vec![0; 1 << 16] },
         ] {
             node.handle(Input::Command(command), clock(0.0), &mut Output::default()).expect("a valid command");
         }

@@ -1,7 +1,7 @@
 //! A broadcast sent during the faults, which every node that stays connected must receive.
 
 use palaver_gossip::Status;
-use palaver_gossip::engine::{Command, Engine, Event};
+use palaver_gossip::engine::{Command, Engine, Event, Lane};
 
 use crate::network::NodeLinks;
 use crate::world::{NodeEvent, World};
@@ -45,7 +45,7 @@ impl FaultBroadcast {
             let Some(teller) = (0..nodes).find(|node| well(world, node)) else { return };
             self.sender = Some(teller);
             self.at = now;
-            let command = Command::Broadcast { urgent: false, payload: PAYLOAD.to_vec() };
+            let command = Command::Broadcast { lane: Lane::Ordinary, payload: PAYLOAD.to_vec() };
             world.command(teller, command, &mut |_| {});
             self.recipients[teller] += 1;
         }

@@ -1,7 +1,7 @@
 //! Urgent broadcasts that one process sends throughout the faults, and whose numbers every member must cover.
 
 use palaver_gossip::Status;
-use palaver_gossip::engine::{Command, EngineConfig, Event};
+use palaver_gossip::engine::{Command, EngineConfig, Event, Lane};
 
 use crate::coverage::Coverage;
 use crate::world::{NodeEvent, World};
@@ -43,7 +43,7 @@ impl FaultStream {
         let is_largest = self.sent % LARGEST_EVERY == LARGEST_EVERY - 2;
         let size = if is_largest { EngineConfig::MAX_MESSAGE } else { SIZES[self.sent as usize % SIZES.len()] };
         let payloads = vec![Coverage::payload(self.sent, size).into()];
-        world.command(self.origin, Command::TakeBroadcasts { urgent: true, payloads }, &mut |_| {});
+        world.command(self.origin, Command::TakeBroadcasts { lane: Lane::Urgent, payloads }, &mut |_| {});
         self.sent += 1;
     }
 
@@ -57,8 +57,10 @@ impl FaultStream {
     }
 
     pub(crate) fn record_event(&mut self, NodeEvent { node, event, .. }: &NodeEvent<'_>) {
-        if matches!(event, Event::Broadcast { urgent: true, .. } | Event::BroadcastsLost { urgent: true, .. })
-            && let Err(error) = self.received[*node].record(event)
+        if matches!(
+            event,
+            Event::Broadcast { lane: Lane::Urgent, .. } | Event::BroadcastsLost { lane: Lane::Urgent, .. }
+        ) && let Err(error) = self.received[*node].record(event)
         {
             self.error.get_or_insert(format!("at node {node}, {error}"));
         }

@@ -10,7 +10,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use palaver_gossip::engine::{AdmissionPolicy, Ban, Command, Engine, Event, SafetyRuleSwitches};
+use palaver_gossip::engine::{AdmissionPolicy, Ban, Command, Engine, Event, Lane, SafetyRuleSwitches};
 use palaver_gossip::{ClusterTag, KeyManager, NodeId, Status, rendezvous};
 
 use crate::fault_broadcast::FaultBroadcast;
@@ -110,7 +110,7 @@ fn history(seed: u64, faults: Option<&[Fault]>, break_rules: impl Fn(&mut Safety
             broadcast = true;
             let teller = (0..nodes).find(|node| watch.takes_part(&world, *node));
             if let Some(teller) = teller {
-                let command = Command::Broadcast { urgent: false, payload: b"promise".to_vec() };
+                let command = Command::Broadcast { lane: Lane::Ordinary, payload: b"promise".to_vec() };
                 world.command(teller, command, &mut |_| {});
                 watch.recipients[teller] += 1;
             }

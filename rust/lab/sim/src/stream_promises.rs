@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use palaver_gossip::engine::{Command, Event};
+use palaver_gossip::engine::{Command, Event, Lane};
 use palaver_gossip::{NodeId, Status};
 
 use crate::{Coverage, LinkQuality, NodeEvent, Rng, World, configuration};
@@ -22,15 +22,15 @@ const MAX_DURATION: f64 = 900.0;
 
 /// Member and epoch of one start.
 type StartId = (NodeId, u64);
-/// Start of a sender, and whether the broadcasts are urgent.
-type StreamId = (StartId, bool);
+/// Start of a sender, and the lane of the broadcasts.
+type StreamId = (StartId, Lane);
 
 /// One start of a node, as a sender and as a reader.
 struct Process {
     id: StartId,
     node: usize,
-    /// Numbers of ordinary and of urgent broadcasts that the process has sent.
-    sent: [u64; 2],
+    /// Number of broadcasts that the process has sent in each lane.
+    sent: [u64; Lane::BROADCASTS.len()],
     is_leaving: bool,
     has_left: bool,
     /// Beginnings that `Subscribed` has named.
@@ -38,8 +38,8 @@ struct Process {
     /// Number of broadcasts that each stream had when this process subscribed.
     sent_before: BTreeMap<StreamId, u64>,
     covered: BTreeMap<StreamId, Range<u64>>,
-    latest_epochs: BTreeMap<(NodeId, bool), u64>,
-    interrupted: BTreeSet<StartId>,
+    latest_epochs: BTreeMap<(NodeId, Lane), u64>,
+    interrupted: BTreeSet<StreamId>,
     known: BTreeSet<StartId>,
 }
 
@@ -64,8 +64,8 @@ impl Ledger {
         }
         let reader = &mut self.processes[index];
         let (stream, numbers) = match *event {
-            Event::Broadcast { origin, epoch, urgent, number, ref payload } => {
-                if reader.latest_epochs.insert((origin, urgent), epoch) > Some(epoch) {
+            Event::Broadcast { origin, epoch, lane, number, ref payload } => {
+                if reader.latest_epochs.insert((origin, lane), epoch) > Some(epoch) {
                     return Err(format!(
                         "broadcast {number} of an earlier start of {origin} has followed a later start"
                     ));
@@ -73,17 +73,18 @@ impl Ledger {
                 if *payload != Coverage::payload(number ^ epoch, payload.len()) {
                     return Err(format!("broadcast {number} of {origin} has the payload of another"));
                 }
-                (((origin, epoch), urgent), number..number + 1)
+                (((origin, epoch), lane), number..number + 1)
             }
-            Event::BroadcastsLost { origin, epoch, urgent, first, count } => {
-                (((origin, epoch), urgent), first..first + count)
+            Event::BroadcastsLost { origin, epoch, lane, first, count } => {
+                (((origin, epoch), lane), first..first + count)
             }
             Event::Subscribed { ref starts, .. } => {
-                let starts = starts.iter().map(|start| (((start.origin, start.epoch), start.urgent), start.first));
+                let starts = starts.iter().map(|start| (((start.origin, start.epoch), start.lane), start.first));
                 return reader.starts.replace(starts.collect()).map_or(Ok(()), |_| Err("a second subscription".into()));
             }
-            Event::StreamInterrupted { origin, epoch } => {
-                reader.interrupted.insert((origin, epoch));
+            Event::StreamInterrupted { origin, epoch, lane } => {
+                let lanes: &[Lane] = if lane == Lane::Topic { &[lane] } else { &[Lane::Ordinary, Lane::Urgent] };
+                reader.interrupted.extend(lanes.iter().map(|lane| ((origin, epoch), *lane)));
                 return Ok(());
             }
             Event::Stopped { .. } => {
@@ -102,9 +103,9 @@ impl Ledger {
 
     /// Iterate over all streams, with their sender and their number of broadcasts.
     fn streams(&self) -> impl Iterator<Item = (&Process, StreamId, u64)> {
-        let lanes = |sender| [false, true].map(|urgent| (sender, urgent));
+        let lanes = |sender| Lane::BROADCASTS.map(|lane| (sender, lane));
         let all = self.processes.iter().flat_map(lanes);
-        all.map(|(sender, urgent): (&Process, bool)| (sender, (sender.id, urgent), sender.sent[usize::from(urgent)]))
+        all.map(|(sender, lane): (&Process, Lane)| (sender, (sender.id, lane), sender.sent[lane as usize]))
     }
 
     /// Return the epoch of the start in which a member has had an incarnation.
@@ -213,7 +214,7 @@ impl History {
                 self.outages.insert(node, until);
             }
             5 | 6 => {
-                self.command(node, Command::SetQueueRoom([0; 4]));
+                self.command(node, Command::SetQueueRoom([0; Lane::COUNT]));
                 self.stalls.insert(node, until);
             }
             _ => {}
@@ -223,18 +224,19 @@ impl History {
 
     /// Perhaps send a few broadcasts, or a burst that exceeds the window of a reader.
     fn broadcast(&mut self, node: usize) {
-        let (urgent, is_burst) = (self.rng.below(4) == 0, self.rng.below(300) == 0);
+        let lane = [Lane::Ordinary, Lane::Ordinary, Lane::Urgent, Lane::Topic][self.rng.below(4)];
+        let is_burst = self.rng.below(300) == 0;
         let count = if is_burst { 200 } else { self.rng.below(6).saturating_sub(3) };
         for _ in 0..count {
             let Some(engine) = self.world.nodes[node].running_engine() else { return };
             let sender = &mut self.ledger.processes[self.ledger.latest[&node]];
-            if sender.is_leaving || engine.room(urgent) == 0 {
+            if sender.is_leaving || engine.room(lane) == 0 {
                 return;
             }
-            let number = &mut sender.sent[usize::from(urgent)];
+            let number = &mut sender.sent[lane as usize];
             let payload = Coverage::payload(*number ^ sender.id.1, [8, 300, 5_000][self.rng.below(3)]);
             *number += 1;
-            self.command(node, Command::Broadcast { urgent, payload });
+            self.command(node, Command::Broadcast { lane, payload });
         }
     }
 
@@ -249,7 +251,7 @@ impl History {
             }
             if self.stalls.get(&node).is_some_and(|end| *end <= until) {
                 self.stalls.remove(&node);
-                self.command(node, Command::SetQueueRoom([usize::MAX; 4]));
+                self.command(node, Command::SetQueueRoom([usize::MAX; Lane::COUNT]));
             }
             let Some(engine) = self.world.nodes[node].running_engine() else { continue };
             let start_of = |(id, _)| Some((id, self.ledger.epoch_of(id, engine.incarnation_of(&id)?)?));
@@ -289,7 +291,7 @@ impl History {
             let is_excused = !self.is_running(sender)
                 && (sent == before
                     || !reader.known.contains(&sender.id)
-                    || (reader.interrupted.contains(&sender.id) && !is_seen_leaving));
+                    || (reader.interrupted.contains(&stream) && !is_seen_leaving));
             if !has_begun_rightly || (self.is_running(reader) && covered.end < sent && !is_excused) {
                 return Err(format!(
                     "node {} has covered {covered:?} of {sent} in {stream:?} of node {} (has left: {}), with {before} before its \

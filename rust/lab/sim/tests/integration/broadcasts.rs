@@ -1,6 +1,6 @@
 //! Tests that every accepted broadcast or ban reaches all members that stay connected.
 
-use palaver_gossip::engine::{AdmissionPolicy, Ban, Command, EngineConfig, Event};
+use palaver_gossip::engine::{AdmissionPolicy, Ban, Command, EngineConfig, Event, Lane};
 use palaver_gossip::{ClusterTag, KeyManager, Status};
 use palaver_sim::promises::check;
 use palaver_sim::{LinkQuality, World, configuration};
@@ -31,7 +31,7 @@ fn a_broadcast_sent_right_before_a_node_leaves_reaches_all_remaining_members() {
         let mut world = lossy(seed, &KeyManager::from_seed(&[1; 32]));
         let mut heard = vec![0; world.nodes.len()];
         for payload in [b"one".to_vec(), vec![7; EngineConfig::MAX_MESSAGE]] {
-            world.command(0, Command::Broadcast { urgent: false, payload }, &mut |_| {});
+            world.command(0, Command::Broadcast { lane: Lane::Ordinary, payload }, &mut |_| {});
         }
         world.command(0, Command::Leave, &mut |_| {});
         let mut stopped = false;

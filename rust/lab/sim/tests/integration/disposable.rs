@@ -1,7 +1,7 @@
 //! Tests of clusters whose workers end without leaving, and are replaced by workers with new keys.
 
 use palaver_gossip::Status::{Alive, Dead, Unreachable};
-use palaver_gossip::engine::{Command, Engine, Event};
+use palaver_gossip::engine::{Command, Engine, Event, Lane};
 use palaver_gossip::{NodeId, Status};
 use palaver_sim::{Aggregation, LinkQuality, World, configuration};
 
@@ -41,7 +41,7 @@ fn replace(world: &mut World, node: usize, new_port: bool, seed: usize) -> NodeI
 
 /// Broadcast and flush. Return the members that the flush names, or None if it takes more than half a second.
 fn flush(world: &mut World, node: usize) -> Option<Vec<NodeId>> {
-    world.command(node, Command::Broadcast { urgent: false, payload: b"news".to_vec() }, &mut |_| {});
+    world.command(node, Command::Broadcast { lane: Lane::Ordinary, payload: b"news".to_vec() }, &mut |_| {});
     world.command(node, Command::Flush { id: 1, timeout: 5.0 }, &mut |_| {});
     run_for(world, 0.5).into_iter().find_map(|event| match event {
         Event::Flushed { unconfirmed, .. } => Some(unconfirmed),

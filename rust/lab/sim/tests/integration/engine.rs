@@ -1,7 +1,7 @@
 //! Tests of small clusters with real encryption: discovery, convergence, failure detection and determinism.
 
 use palaver_gossip::Status;
-use palaver_gossip::engine::{AdmissionPolicy, Command, EngineConfig, Event, PacketEncryption};
+use palaver_gossip::engine::{AdmissionPolicy, Command, EngineConfig, Event, Lane, PacketEncryption};
 use palaver_sim::{LinkQuality, World};
 
 fn world(nodes: usize, seed: u64) -> World {
@@ -85,11 +85,11 @@ fn a_broadcast_reaches_every_member_once() {
     let mut world = joined(20, 5);
     let payload = b"revoked: ada".to_vec();
     let mut heard = vec![0; 20];
-    let command = Command::Broadcast { urgent: true, payload: payload.clone() };
+    let command = Command::Broadcast { lane: Lane::Urgent, payload: payload.clone() };
     world.command(7, command, &mut |_| {});
     world.run(15.0, &mut |node_event| {
-        if let Event::Broadcast { payload: got, urgent, .. } = node_event.event {
-            assert_eq!((got, *urgent), (&payload.clone().into(), true));
+        if let Event::Broadcast { payload: got, lane, .. } = node_event.event {
+            assert_eq!((got, *lane), (&payload.clone().into(), Lane::Urgent));
             heard[node_event.node] += 1;
         }
     });

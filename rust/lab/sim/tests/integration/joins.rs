@@ -1,6 +1,6 @@
 //! Tests of joins through firewalls, through seeds that go away, and of the reported causes.
 
-use palaver_gossip::engine::{AdmissionPolicy, Command, Engine, EngineConfig, Event, JoinCause};
+use palaver_gossip::engine::{AdmissionPolicy, Command, Engine, EngineConfig, Event, JoinCause, Lane};
 use palaver_sim::{LinkQuality, World, configuration};
 
 /// Return a world with `members` running members, and a place for one more.
@@ -74,16 +74,16 @@ fn broadcasts_continue_if_a_seed_answers_but_never_sends_its_membership() {
     // Pings pass, but full pages do not.
     (world.nodes[12].links.blocks_tcp, world.nodes[12].links.max_datagram) = (true, Some(400));
     world.join(12, [0]).unwrap();
-    while engine(&world, 12).room(false) > 0 {
+    while engine(&world, 12).room(Lane::Ordinary) > 0 {
         world.command(
             12,
-            Command::Broadcast { urgent: false, payload: vec![0; EngineConfig::MAX_MESSAGE] },
+            Command::Broadcast { lane: Lane::Ordinary, payload: vec![0; EngineConfig::MAX_MESSAGE] },
             &mut |_| {},
         );
     }
     let events = watch(&mut world, 12, 20.0);
     assert_eq!((time_of_join(&events), causes(&events)), (f64::INFINITY, vec![JoinCause::Tcp]));
-    assert!(engine(&world, 12).room(false) > 0);
+    assert!(engine(&world, 12).room(Lane::Ordinary) > 0);
 }
 
 #[test]
@@ -123,7 +123,7 @@ fn a_refused_founder_fails_its_flushes_until_the_refusing_seed_has_gone() {
     world.join(0, [0]).unwrap();
     world.join(1, [0, 1]).unwrap();
     assert_eq!(causes(&watch(&mut world, 1, 60.0)), [JoinCause::Refused("its key is not on the list".to_owned())]);
-    world.command(1, Command::Broadcast { urgent: false, payload: vec![1] }, &mut |_| {});
+    world.command(1, Command::Broadcast { lane: Lane::Ordinary, payload: vec![1] }, &mut |_| {});
     let flush = |world: &mut World, awaits_join| {
         let mut events = Vec::new();
         world.command(1, Command::Flush { id: 1, timeout: 1.0 }, &mut |seen| events.push(seen.event.clone()));

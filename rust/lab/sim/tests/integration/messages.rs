@@ -8,7 +8,7 @@ mod seeded;
 
 use std::collections::BTreeMap;
 
-use palaver_gossip::engine::{Command, Engine, EngineConfig, Event, RequestFailure, Tags};
+use palaver_gossip::engine::{Command, Engine, EngineConfig, Event, Lane, RequestFailure, Tags};
 use palaver_sim::{Coverage, LinkQuality, NodeEvent, START, World, configuration};
 
 /// Cluster in which node 0 broadcasts, with everything that its nodes have reported.
@@ -65,9 +65,9 @@ impl Cluster {
     /// Broadcast up to `count` messages of `size` bytes, as far as there is room.
     fn broadcast(&mut self, count: usize, size: usize) {
         for _ in 0..count {
-            let has_room = self.engine(0).room(false) > 0;
+            let has_room = self.engine(0).room(Lane::Ordinary) > 0;
             self.seen.sent_at.extend(has_room.then(|| self.world.now()));
-            self.command(0, Command::Broadcast { urgent: false, payload: Coverage::payload(self.sent, size) });
+            self.command(0, Command::Broadcast { lane: Lane::Ordinary, payload: Coverage::payload(self.sent, size) });
             self.sent += u64::from(has_room);
         }
     }
@@ -174,7 +174,7 @@ fn large_broadcasts_continue_through_loss_outages_and_full_queues_and_return_to_
         |cluster, is_on| cluster.world.nodes[1].links.blocks_tcp = is_on,
         |cluster, is_on| cluster.world.group(1..2, u32::from(is_on)),
         |cluster, is_on| cluster.world.quality.loss = if is_on { 0.2 } else { 0.0 },
-        |cluster, is_on| cluster.command(1, Command::SetQueueRoom([if is_on { 0 } else { usize::MAX }; 4])),
+        |cluster, is_on| cluster.command(1, Command::SetQueueRoom([if is_on { 0 } else { usize::MAX }; Lane::COUNT])),
     ];
     for (seed, fault) in (0..).zip(faults) {
         let mut cluster = Cluster::new(3, 0.0, seed);
@@ -210,12 +210,16 @@ fn a_slow_reader_of_several_busy_origins_gets_the_bursts_that_its_full_buffer_ha
     for round in 0..2 {
         for origin in 1..5 {
             let payloads = vec![vec![0; 60_000].into(); 55];
-            cluster.world.command(origin, Command::TakeBroadcasts { urgent: false, payloads }, &mut count);
+            cluster.world.command(origin, Command::TakeBroadcasts { lane: Lane::Ordinary, payloads }, &mut count);
         }
-        cluster.world.command(0, Command::SetQueueRoom([if round == 0 { usize::MAX } else { 0 }; 4]), &mut count);
+        cluster.world.command(
+            0,
+            Command::SetQueueRoom([if round == 0 { usize::MAX } else { 0 }; Lane::COUNT]),
+            &mut count,
+        );
         cluster.world.run(cluster.world.now() + 2.0, &mut count);
     }
-    cluster.world.command(0, Command::SetQueueRoom([usize::MAX; 4]), &mut count);
+    cluster.world.command(0, Command::SetQueueRoom([usize::MAX; Lane::COUNT]), &mut count);
     cluster.world.run(cluster.world.now() + 2.0, &mut count);
     assert_eq!(received, 2 * 4 * 55);
 }
@@ -252,7 +256,7 @@ fn a_full_broadcast_send_buffer_rejects_broadcasts_and_reports_when_it_is_writab
 #[test]
 fn a_stalled_broadcast_receiver_blocks_the_sender_temporarily_and_is_notified_of_lost_messages() {
     let mut cluster = Cluster::new(3, 0.0, 1);
-    cluster.command(2, Command::SetQueueRoom([0; 4]));
+    cluster.command(2, Command::SetQueueRoom([0; Lane::COUNT]));
     let mut refused_steps = 0;
     for _ in 0..120 {
         let before = cluster.sent;
@@ -261,7 +265,7 @@ fn a_stalled_broadcast_receiver_blocks_the_sender_temporarily_and_is_notified_of
         cluster.run(0.1);
     }
     assert!((20..=50).contains(&refused_steps), "{refused_steps}");
-    cluster.command(2, Command::SetQueueRoom([usize::MAX; 4]));
+    cluster.command(2, Command::SetQueueRoom([usize::MAX; Lane::COUNT]));
     cluster.run(5.0);
     cluster.assert_complete([1]);
     let stalled = &cluster.seen.coverage[2];
@@ -290,11 +294,11 @@ fn members_that_merely_lag_behind_a_broadcast_sender_do_not_retransmit_to_each_o
     let mut cluster = Cluster::new(8, 0.0, 1);
     cluster.broadcast(1, 100);
     cluster.run(1.0);
-    (4..7).for_each(|node| cluster.command(node, Command::SetQueueRoom([0; 4])));
+    (4..7).for_each(|node| cluster.command(node, Command::SetQueueRoom([0; Lane::COUNT])));
     cluster.world.delay_messages(7, 1.5);
     cluster.broadcast(9_000, 100);
     cluster.run(4.0);
-    (4..7).for_each(|node| cluster.command(node, Command::SetQueueRoom([usize::MAX; 4])));
+    (4..7).for_each(|node| cluster.command(node, Command::SetQueueRoom([usize::MAX; Lane::COUNT])));
     cluster.run(3.0);
     cluster.assert_complete(1..8);
     assert_eq!((1..7).map(|node| cluster.engine(node).counters().batches).sum::<u64>(), 0);
@@ -416,11 +420,11 @@ fn a_request_that_has_expired_in_the_socket_of_a_stalled_process_is_dropped() {
 fn a_leaving_member_waits_for_a_slow_reader_as_long_as_it_may_and_the_reader_learns_what_it_misses() {
     for (timeout, is_complete) in [(60.0, true), (5.0, false)] {
         let mut cluster = Cluster::new(2, 0.0, 1);
-        cluster.command(1, Command::SetQueueRoom([0; 4]));
+        cluster.command(1, Command::SetQueueRoom([0; Lane::COUNT]));
         cluster.broadcast(1_000, 900);
         cluster.command(0, Command::LeaveWithin(timeout));
         cluster.run(20.0);
-        cluster.command(1, Command::SetQueueRoom([usize::MAX; 4]));
+        cluster.command(1, Command::SetQueueRoom([usize::MAX; Lane::COUNT]));
         cluster.run(5.0);
         let coverage = &cluster.seen.coverage[1];
         assert_eq!((coverage.numbers.clone(), coverage.lost == 0), (Some(0..1_000), is_complete));
@@ -434,11 +438,11 @@ fn a_sender_that_waits_for_readers_loses_nothing_to_a_stalled_one_and_gives_up_a
     let mut cluster = Cluster::stopped(5, 0.0, 1);
     cluster.world.config.waits_for_readers = true;
     cluster.world.start_all().unwrap();
-    cluster.command(2, Command::SetQueueRoom([0; 4]));
+    cluster.command(2, Command::SetQueueRoom([0; Lane::COUNT]));
     cluster.world.crash(4);
     for second in 0..30 {
         if second == 20 {
-            cluster.command(2, Command::SetQueueRoom([usize::MAX; 4]));
+            cluster.command(2, Command::SetQueueRoom([usize::MAX; Lane::COUNT]));
         }
         cluster.broadcast(10, 60_000);
         cluster.run(1.0);
@@ -486,12 +490,12 @@ fn the_first_broadcasts_of_a_seed_that_restarts_without_seeds_reach_all_members(
 #[test]
 fn a_reader_that_is_behind_gets_the_rest_of_a_crashed_start_from_others_before_the_next_start() {
     let mut cluster = Cluster::new(4, 0.0, 1);
-    cluster.command(1, Command::SetQueueRoom([0; 4]));
+    cluster.command(1, Command::SetQueueRoom([0; Lane::COUNT]));
     cluster.broadcast(1_000, 900);
     cluster.run(1.0);
     cluster.world.crash(0);
     cluster.world.join(0, [2]).unwrap();
-    cluster.command(0, Command::Broadcast { urgent: false, payload: vec![1] });
+    cluster.command(0, Command::Broadcast { lane: Lane::Ordinary, payload: vec![1] });
     let mut numbers = Vec::new();
     for _ in 0..100 {
         let mut record = |seen: &NodeEvent<'_>| {
@@ -499,7 +503,7 @@ fn a_reader_that_is_behind_gets_the_rest_of_a_crashed_start_from_others_before_t
                 numbers.push(*number);
             }
         };
-        cluster.world.command(1, Command::SetQueueRoom([50; 4]), &mut record);
+        cluster.world.command(1, Command::SetQueueRoom([50; Lane::COUNT]), &mut record);
         cluster.world.run(cluster.world.now() + 0.1, &mut record);
     }
     assert_eq!(numbers, Vec::from_iter((0..1_000).chain([0])));

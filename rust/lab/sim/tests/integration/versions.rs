@@ -21,7 +21,7 @@ fn meet(versions: (u8, u8)) -> (World, Vec<(usize, &'static str)>) {
 
 #[test]
 fn nodes_with_a_common_protocol_version_form_one_cluster() {
-    for versions in [(1, 4), (4, 5)] {
+    for versions in [(1, 4), (5, 6)] {
         let (world, refusals) = meet(versions);
         assert_eq!((world.views(), refusals), (1, vec![]));
         assert!(world.nodes.iter().all(|node| node.engine.as_ref().unwrap().size() == 5));
@@ -32,7 +32,7 @@ fn nodes_with_a_common_protocol_version_form_one_cluster() {
 fn a_node_without_a_common_protocol_version_is_rejected_and_reported_on_both_sides() {
     let differ = "the peer supports none of this node's protocol versions";
     let too_old = "it runs Palaver 0.6 or earlier, whose protocol is no longer supported";
-    for (versions, why) in [((5, 6), differ), ((1, 3), too_old)] {
+    for (versions, why) in [((6, 7), differ), ((1, 3), too_old)] {
         let (world, refusals) = meet(versions);
         for (index, node) in world.nodes.iter().enumerate() {
             assert_eq!(node.engine.as_ref().unwrap().size(), if index == 4 { 1 } else { 4 });

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use palaver_gossip::Status;
-use palaver_gossip::engine::{Command, EngineConfig, Event};
+use palaver_gossip::engine::{Command, EngineConfig, Event, Lane};
 use palaver_sim::{Coverage, NodeEvent, Rng, World};
 
 use super::Cluster;
@@ -72,7 +72,7 @@ fn twenty_five_members_get_all_broadcasts_after_partitions_of_up_to_a_minute() {
         for step in 0..1_000 {
             world.group(25 - cut_off..25, u32::from((begin..begin + steps).contains(&step)));
             let payload = Coverage::payload(step / 25, 16);
-            world.command(step as usize % 25, Command::Broadcast { urgent: false, payload }, &mut record);
+            world.command(step as usize % 25, Command::Broadcast { lane: Lane::Ordinary, payload }, &mut record);
             world.run(world.now() + 0.1, &mut record);
         }
         world.run(world.now() + 30.0, &mut record);
@@ -240,7 +240,7 @@ fn neither_a_crash_nor_a_full_queue_is_reported_as_a_stall() {
     for seed in seeds(3) {
         let mut cluster = Cluster::new(8, 0.0, seed);
         cluster.world.crash(1);
-        cluster.command(2, Command::SetQueueRoom([0; 4]));
+        cluster.command(2, Command::SetQueueRoom([0; Lane::COUNT]));
         cluster.broadcast(10, 100);
         cluster.run(30.0);
         assert_eq!((cluster.stalls(0), cluster.stalls(2)), (0, 0));
