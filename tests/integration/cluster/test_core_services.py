@@ -28,6 +28,7 @@ from palaver.core import AsyncCluster
 
 SECTIONS = {
     "pages.py": ("docs/core.md", "Cache invalidation among workers"),
+    "service.py": ("docs/core.md", "A cluster"),
     "shared_map.py": ("docs/shared-map.md", "Following changes"),
     "wsgi_pages.py": ("docs/core.md", "Without asyncio"),
 }
@@ -357,3 +358,58 @@ async def test_all_copies_of_the_map_have_all_writes_while_members_restart(tmp_p
             await wait_until(are_copies_correct, f"correct copies after restart {restart}")
         type_line(members[0], "first 0")
         await wait_until(lambda: all("first 0" not in copies[member] for member in members))
+
+
+@pytest.mark.parametrize("restarts", [2, *for_soak(12)])
+async def test_service_lists_the_living_instances_and_serves_no_stale_price(tmp_path: Path, restarts: int) -> None:
+    write_program("service.py", tmp_path)
+    instances: dict[str, Process] = {}
+    registries: dict[str, dict[str, int]] = defaultdict(dict)
+    answers: dict[str, asyncio.Queue[str]] = defaultdict(asyncio.Queue)
+
+    async def follow(name: str) -> None:
+        async for line in instances[name].stdout:
+            match line.decode().split():
+                case [key, "is", "process", pid]:
+                    registries[name][key.removeprefix("services/")] = int(pid)
+                case [key, "is", "gone"]:
+                    registries[name].pop(key.removeprefix("services/"), None)
+                case _:
+                    answers[name].put_nowait(line.decode())
+
+    async def prices(*names: str, line: str = "tea") -> set[str]:
+        for name in names:
+            type_line(instances[name], line)
+        return {await answers[name].get() for name in names}
+
+    async with asyncio.TaskGroup() as readers, AsyncExitStack() as stack:
+        for number in range(3 + restarts):
+            if len(instances) == 3:
+                oldest = instances.pop(next(iter(instances)))
+                oldest.kill() if number % 2 else oldest.stdin.close()
+                assert await oldest.wait() == (-signal.SIGKILL if number % 2 else 0)
+            name = f"instance-{number}"
+            instances[name] = await stack.enter_async_context(
+                run_python("service.py", name, folder=tmp_path, secret="")
+            )
+            readers.create_task(follow(name))
+            living = {name: process.pid for name, process in instances.items()}
+            await wait_until(
+                lambda living=living: all(registries[name] == living for name in living), registries.__repr__
+            )
+
+            await prices(*instances)  # fills the caches
+            written = await prices(name, line=f"tea={number}")
+            assert written == {f"tea costs {number}\n"}
+
+            async def is_current(written: set[str] = written) -> bool:
+                return await prices(*instances) == written
+
+            await wait_until(is_current)
+
+        with closing(sqlite3.connect(tmp_path / "prices.db", isolation_level=None)) as database:
+            database.execute("DELETE FROM prices")
+        assert await prices(name) == written, "the checks could not fail if the instances cached nothing"
+        for process in instances.values():
+            process.stdin.close()
+        assert [await process.wait() for process in instances.values()] == [0] * 3

@@ -14,9 +14,10 @@ from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.core import AsyncCluster, RequestError, rendezvous
 
 PAGE = "docs/core.md"
-(MEMBER,) = code_blocks(PAGE, "python", "A cluster")
+(MEMBER,) = code_blocks(PAGE, "python", "Events")
 (RUN_JOBS,) = code_blocks(PAGE, "python", "The owner of a key")
 SERVICES = [
+    *code_blocks(PAGE, "python", "A cluster"),
     *code_blocks(PAGE, "python", "Cache invalidation among workers"),
     *code_blocks(PAGE, "python", "Without asyncio"),
 ]
