@@ -24,6 +24,7 @@ PALAVER = (sys.executable, "-m", "palaver.cli")
 IMPORTS = (
     *("uvloop", "palaver.cli.structured", "palaver.cli.workers", "palaver.node.node", "palaver.media.native"),
     *("palaver.doors.livekit.adapter", "palaver.doors.livekit.server_rpc", "palaver.cli.disk_watchdog"),
+    *("pydantic.fields", "pydantic.type_adapter"),  # Typer imports these to parse the options of any command
 )
 """Modules that the server imports in addition to those of the commands."""
 SERVERS = 2
