@@ -9,6 +9,7 @@ from harness.suite.suites import seeds
 from palaver.cluster.links.port import MAX_STALL_SECONDS, SILENCE_SECONDS
 from palaver.cluster.rooms.media.hosted_media import OWNERLESS_SECONDS
 from palaver.cluster.rooms.roster import STALL_SECONDS
+from palaver.signaling.ports import SfuTransportId
 
 
 class Regions(MediaCluster):
@@ -166,3 +167,46 @@ def test_speakers_from_a_stall_are_announced_if_the_room_has_stayed() -> None:
     a.engine._events.speakers("room", [speaker], [0.2])
     meeting.cluster.advance(0.5)
     assert [event["peers"] for event in meeting.people["a1"].client.take("activeSpeakers")] == [[speaker]]
+
+
+def fail_sending_transport(meeting: Meeting, name: str) -> None:
+    """End a participant's connection to the engine of node "a", and report the failure at once."""
+    handle = SfuTransportId("a", "room", meeting.people[name].peer, "send")
+    engine = meeting.cluster.nodes["a"].engine
+    del engine.connected[handle]
+    engine._events.transport_state(handle, "failed")
+
+
+def test_transport_state_from_a_stall_reaches_only_the_owner_of_the_room() -> None:
+    """The failure removes its peer from the speakers, which the former owner must not announce."""
+    meeting = Meeting("ab", "ab")
+    a, b = meeting.cluster.nodes.values()
+    stale, speaker = a.plane.sessions.rooms["room"], meeting.people["a0"].peer
+    a.engine._events.speakers("room", [speaker], [0.2])
+    meeting.run(0.5)
+    meeting.cluster.stall_loop("a")
+    meeting.run(2.0)
+    meeting.people["b1"].client.lose()
+    meeting.run(3.0)
+    transport = b.plane.sessions.rooms["room"].participants[speaker].transports["send"]
+    meeting.cluster.resume("a")
+    fail_sending_transport(meeting, "a0")
+    states = set()
+    for _ in range(200):
+        meeting.cluster.advance(0.01)
+        states.add(transport.state)
+    assert (meeting.cluster.owner(), [*stale.speakers.detected]) == ("b", [speaker])
+    assert "failed" in states, "the new owner learns of the failure"
+
+
+def test_transport_state_from_a_stall_is_announced_after_the_recovery_if_the_room_has_stayed() -> None:
+    meeting = Meeting("ab", "aa")
+    a, client = meeting.cluster.nodes["a"], meeting.people["a0"].client
+    client.take("transportState")
+    meeting.cluster.stall_loop("a")
+    meeting.cluster.advance(STALL_SECONDS + 0.1)
+    meeting.cluster.resume("a")
+    fail_sending_transport(meeting, "a0")
+    assert a.router.is_recovering and "failed" not in meeting.transport_states()
+    meeting.cluster.advance(0.5)
+    assert [event["state"] for event in client.take("transportState")] == ["failed"]

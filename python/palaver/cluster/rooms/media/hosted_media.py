@@ -33,7 +33,8 @@ BUSY_SECONDS: Final = 60.0
 
 HELD_EVENTS: Final = frozenset({"speakers", "connection_quality", "transport_state"})
 """Events of the engine that pile up during a stall of the event loop, and that wait until the owners of all rooms are known. In
-a room that has moved meanwhile, they would get numbers that the new owner lacks, and its clients could not resume."""
+a room that has moved meanwhile, the resulting room events would get numbers that the new owner lacks, and its clients could not
+resume. A failed transport causes such an event, too, because its peer leaves the speakers."""
 RECOVERY_POLL_SECONDS: Final = 0.05
 
 EngineFactory = Callable[[MediaEventListener], MediaNode | None]
@@ -61,8 +62,8 @@ class _BufferedChannelMessages(Struct):
 class MediaRpcServer:
     """Server side of RemoteMediaNode: runs the commands of other nodes on this node's media engine, and sends them its events.
 
-    `begin` must be called once there are links. Events about rooms that this node `owns` go to its own signaling. `may_read` is
-    that of RoomRouter.
+    `begin` must be called once there are links. Events about rooms that this node `owns` go to its own signaling. Speakers,
+    connection quality and transport states wait while RoomRouter's `may_read` is false, as after a stall (HELD_EVENTS).
     """
 
     def __init__(
