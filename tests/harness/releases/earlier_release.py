@@ -5,6 +5,7 @@ import os
 import shutil
 import subprocess
 import sys
+import tomllib
 from pathlib import Path
 
 from harness.networks.namespaces import machine_network
@@ -30,6 +31,8 @@ CARGO_ARGUMENTS = (
     # The upgrade tests send few packets, so optimizing the release's own crates would only lengthen the build.
     *("--config", "profile.dev.opt-level=0", "--config", "profile.dev.package.palaver-sfu.opt-level=0"),
 )
+NEUTRAL_CRATES = ("log", "proc-macro2", "quote", "slab", "syn", "unicode-ident")
+"""Crates that affect no message and no file, but on which the largest crates depend. A debug build takes today's versions."""
 
 
 def chosen_release() -> str:
@@ -86,9 +89,26 @@ def _install_debug(folder: Path) -> None:
     """Install the packages of a node in the versions that the release has locked, and debug builds of its libraries."""
     installer = (sys.executable, "tools/install.py", ".venv", "--packages", "node")
     subprocess.run(installer, cwd=folder, env=os.environ | {"PIP_CONSTRAINT": "tests/locks/tools.txt"}, check=True)
+    _update_neutral_crates(folder)
     _copy_third_party_crates(ROOT / "target/debug", folder / "target/debug")
     subprocess.run((sys.executable, "-c", BUILD_LIBRARIES, *CARGO_ARGUMENTS), cwd=folder, check=True)
     shutil.rmtree(folder / "target")  # the installer has copied the libraries into the package
+
+
+def _update_neutral_crates(folder: Path) -> None:
+    """Lock today's patch releases of `NEUTRAL_CRATES` in a release, so that cargo can reuse the crates that depend on them."""
+    today = _neutral_versions(ROOT)
+    for (name, minor), version in _neutral_versions(folder).items():
+        if (wanted := today.get((name, minor), version)) != version:
+            update = ("cargo", "update", "--quiet", f"{name}@{version}", "--precise", wanted)
+            subprocess.run(update, cwd=folder)  # after a failure, the build only takes longer
+
+
+def _neutral_versions(tree: Path) -> dict[tuple[str, str], str]:
+    """Return the locked versions of `NEUTRAL_CRATES` by name and minor version."""
+    crates = tomllib.loads((tree / "Cargo.lock").read_text())["package"]
+    versions = [(crate["name"], crate["version"]) for crate in crates if crate["name"] in NEUTRAL_CRATES]
+    return {(name, version.rpartition(".")[0]): version for name, version in versions}
 
 
 def _copy_third_party_crates(source: Path, destination: Path) -> None:
