@@ -20,8 +20,6 @@ from harness.suite.waiting import TIMEOUT_SECONDS, poll_until
 from palaver.auth.tokens import mint
 from unit.gateway.raw_websocket import knock, request
 
-pytestmark = pytest.mark.real_start
-
 OLD, NEW = "the old secret, of more than 32 bytes", "the new secret, of more than 32 bytes"
 
 
@@ -82,6 +80,7 @@ def admitted(node: Node, secret: str) -> bool:
         return heartbeat(client) == 0x81
 
 
+@pytest.mark.real_start
 def test_config_reload_rotates_token_signing_keys_and_keeps_connected_clients(files: Any) -> None:
     node = files(keys(OLD))
     client, _ = open_socket(node, bearer=token(OLD))

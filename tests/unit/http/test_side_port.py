@@ -112,31 +112,30 @@ def test_every_static_file_of_the_meeting_page_and_admin_console_has_an_http_rou
     assert {each.name for each in (files("palaver.http") / "static").iterdir()} == served
 
 
-@pytest.mark.parametrize("path", PAGE_FILES)
-async def test_meeting_page_files_are_served_with_their_content_type_and_nosniff(path: str) -> None:
-    async with side_port() as http, http.get(path) as answer:
-        assert answer.status == 200
-        assert answer.headers["Content-Type"] == PAGE_FILES[path][1]
-        assert answer.headers["X-Content-Type-Options"] == "nosniff"
-        assert answer.headers["Cache-Control"] == "no-cache"
-        assert answer.headers["Referrer-Policy"] == "no-referrer"
-        assert await answer.read()
+async def test_meeting_page_files_are_served_with_their_content_type_and_nosniff() -> None:
+    async with side_port() as http:
+        for path, (_, content_type) in PAGE_FILES.items():
+            async with http.get(path) as answer:
+                assert (answer.status, answer.headers["Content-Type"]) == (200, content_type), path
+                assert answer.headers["X-Content-Type-Options"] == "nosniff", path
+                assert answer.headers["Cache-Control"] == "no-cache", path
+                assert answer.headers["Referrer-Policy"] == "no-referrer", path
+                assert await answer.read(), path
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("path", PAGE_FILES)
-async def test_unchanged_static_file_gets_304_with_the_same_headers(path: str) -> None:
+async def test_unchanged_static_file_gets_304_with_the_same_headers() -> None:
     def lasting(answer: aiohttp.ClientResponse) -> dict[str, str]:
         headers = {name.lower(): value for name, value in answer.headers.items()}
         return {name: headers[name] for name in headers.keys() - {"content-encoding", "content-length", "date"}}
 
     async with side_port() as http:
-        async with http.get(path) as answer:
-            whole = lasting(answer)
-        for known in (whole["etag"], f"W/{whole['etag']}", f'"other", {whole["etag"]}', "*"):
-            async with http.get(path, headers={"If-None-Match": known}) as answer:
-                assert (answer.status, await answer.read()) == (304, b"")
-                assert lasting(answer) == whole
+        for path in PAGE_FILES:
+            async with http.get(path) as answer:
+                whole = lasting(answer)
+            for known in (whole["etag"], f"W/{whole['etag']}", f'"other", {whole["etag"]}', "*"):
+                async with http.get(path, headers={"If-None-Match": known}) as answer:
+                    assert (answer.status, await answer.read()) == (304, b""), path
+                    assert lasting(answer) == whole, path
 
 
 async def test_changed_content_security_policy_invalidates_the_etag() -> None:
