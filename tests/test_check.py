@@ -134,6 +134,8 @@ def test_every_slice_has_exactly_one_rule_of_make() -> None:
         ("tests/integration/cluster/test_operations.py::test_clones", "fixed-operations"),
         ("tests/integration/cluster/test_tickets.py::test_expiry", "real-clusters"),
         ("tests/compat/test_last_release.py::test_all[clients-tests/browser]", "old-clients"),
+        ("tests/browser/test_livekit_javascript.py::test_feature", "livekit"),
+        ("tests/browser/test_demo_page_errors.py::test_error", "browser-pages"),
         ("tests/new_folder/test_new.py::test_new", "protocols"),
     ],
 )

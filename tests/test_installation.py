@@ -124,6 +124,7 @@ async def record_and_check_mix(service: Installation, room: str, scratch: Path, 
     assert abs(mix.picture(end).astype(int) - mix.picture(end - 1)).max() > 100, "the picture moves"
 
 
+@pytest.mark.soak  # test_systemd.py runs the service, and test_recording_uploads.py mixes and uploads
 async def test_service_records_and_mixes_a_call_and_uploads_the_mix(service: Installation, tmp_path: Path) -> None:
     await record_and_check_mix(service, "mixed", tmp_path)
     assert "media use the native engine" in service.machine.log

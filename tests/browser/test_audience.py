@@ -1,10 +1,12 @@
 """The meeting page and `<palaver-call>` in a room with an audience."""
 
+import pytest
 from playwright.async_api import expect
 
 from harness.browsers.meeting_page import ROOM, Meeting
 
 
+@pytest.mark.soak  # test_audience_doors.py and test_webinar.py have audiences
 async def test_meeting_page_and_call_element_show_the_audience_size_of_a_large_room(meeting: Meeting) -> None:
     node = await meeting.node(rooms={"listed_peers": 1})
     olga = await meeting.join("olga", role="owner")

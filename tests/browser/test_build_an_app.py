@@ -131,7 +131,7 @@ async def test_the_react_component_provides_a_complete_call(meeting: Meeting, ca
     await expect(ben.locator("palaver-tile", has_text="anna")).to_have_count(0)
 
 
-@pytest.mark.soak  # test_call_element.py and test_lobby.py admit a waiting guest
+@pytest.mark.soak  # test_lobby.py admits a waiting guest
 async def test_the_waiting_room_example_admits_a_guest(meeting: Meeting, calls: Calls) -> None:
     build(calls, *shown("A waiting room", "jsx"))
     links = "\n".join(shown("A waiting room", "sh")).replace("http://localhost:8000", calls.url)

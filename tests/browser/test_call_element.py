@@ -107,6 +107,7 @@ async def test_call_element_uses_a_microphone_chosen_while_its_device_preview_is
     assert await page.evaluate(f"{microphone}.getSettings().deviceId") == other
 
 
+@pytest.mark.soak  # other tests here choose devices
 async def test_call_element_keeps_the_chosen_camera_and_speaker_across_toggling_reload_and_a_missing_microphone(
     meeting: Meeting,
 ) -> None:
@@ -215,6 +216,7 @@ async def test_call_element_chat_shows_earlier_messages_and_counts_unread_ones(m
     await expect(quiet.get_by_role("button", name="Chat")).to_be_hidden()
 
 
+@pytest.mark.soak  # test_lobby.py admits a guest, and test_react.py renews a token
 async def test_a_moderator_sees_waiting_room_requests_and_admits_a_guest_whose_token_was_renewed(
     meeting: Meeting,
 ) -> None:
@@ -292,6 +294,7 @@ async def test_a_guest_who_arrives_before_the_room_opens_sees_the_opening_time_a
     await expect(page.get_by_role("status")).to_have_text("Nobody else is here yet.")
 
 
+@pytest.mark.soak  # test_invitations.py and test_react.py reload with such an invitation
 async def test_a_single_use_invitation_still_works_after_its_guest_reloads_the_page(meeting: Meeting) -> None:
     olga = await meeting.bot("olga", role="owner")
     invitation = await olga.call("createInvitation", uses=1)

@@ -265,6 +265,7 @@ async def test_admin_console_says_nothing_about_a_room_until_it_has_loaded(brows
         await expect(page.locator("#events")).to_be_visible()
 
 
+@pytest.mark.soak  # other tests here show rooms and issues
 async def test_admin_console_shows_agents_and_their_worker_processes(browser: Browser) -> None:
     async with (
         running_node(http={"admin_token": ADMIN_TOKEN}) as node,
@@ -280,6 +281,7 @@ async def test_admin_console_shows_agents_and_their_worker_processes(browser: Br
             await expect(page.locator("#people-rows")).to_contain_text("runs 1 agent, 49 more possible")
 
 
+@pytest.mark.soak  # another test here moderates an open room
 async def test_admin_console_can_view_lock_and_close_an_empty_preconfigured_room(browser: Browser) -> None:
     async with node_of_an_operator() as node:
         node.node.plane.administration.prepared.prepare(PrepareRoom("plenum", ends_at=2e9))

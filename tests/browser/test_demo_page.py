@@ -144,6 +144,7 @@ async def test_meeting_page_publishes_only_the_media_sources_that_the_token_allo
     await ben.wait_for_video("anna")
 
 
+@pytest.mark.soak  # test_lobby.py denies a camera, and another test here turns one on again
 @NODE_MODE_IN_CI
 async def test_a_camera_that_was_denied_can_be_turned_on_later(meeting: Meeting, mode: str) -> None:
     anna = await meeting.join("anna", mode, scripts=[FIRST_DENIED])

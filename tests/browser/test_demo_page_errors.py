@@ -44,6 +44,7 @@ async def test_meeting_page_shows_an_error_if_the_room_is_full(meeting: Meeting)
     await problem(await meeting.join("ben"), "The room is full.")
 
 
+@pytest.mark.soak  # other tests here show refusals and retry
 async def test_meeting_page_lets_an_early_participant_wait_until_the_room_opens(meeting: Meeting) -> None:
     node = await meeting.node()
     rooms = node.node.plane.administration.prepared

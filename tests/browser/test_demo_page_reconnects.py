@@ -1,5 +1,6 @@
 """The demo page loses its connection, its media path or its node, and gets them back: Chromium and a real node."""
 
+import pytest
 from playwright.async_api import expect
 
 from harness.browsers.browser import (
@@ -81,6 +82,7 @@ async def test_video_continues_after_a_resume_but_waits_for_a_click_after_a_slee
     await expect(anna.page.get_by_text("You were away")).to_be_hidden()
 
 
+@pytest.mark.soak  # test_browser_client.py resumes from a snapshot
 async def test_room_changes_during_a_disconnect_are_shown_after_the_resume(meeting: Meeting) -> None:
     wire = WebSocketProxy()
     anna, ben = await meeting.two_participants(wire=wire, scripts=[SILENT])
@@ -93,6 +95,7 @@ async def test_room_changes_during_a_disconnect_are_shown_after_the_resume(meeti
     await anna.wait_for_video("cleo")
 
 
+@pytest.mark.soak  # another test here renegotiates after a failure
 async def test_an_offer_is_retried_when_the_media_node_is_busy(meeting: Meeting) -> None:
     node = await meeting.node()
     ben = await meeting.join("ben")
@@ -128,6 +131,7 @@ async def test_participants_rejoin_after_a_server_restart(meeting: Meeting, mode
     await ben.wait_for_tile("anna", microphone="off", camera="on")
 
 
+@pytest.mark.soak  # another test here waits for a click, and test_client_absence.py has the Python client
 @NODE_MODE_IN_CI
 async def test_page_and_element_send_nothing_before_a_click_if_the_room_starts_again_with_other_people(
     meeting: Meeting, mode: str

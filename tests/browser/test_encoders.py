@@ -100,6 +100,7 @@ async def test_a_late_joining_browser_plays_audio_and_video_published_by_ffmpeg(
     await watch_twice(isolated_meeting, [str(ffmpeg.with_name(program)), *options, *more_options.split(), url], folder)
 
 
+@pytest.mark.soak  # another test here publishes with FFmpeg
 async def test_a_late_joining_browser_plays_audio_and_video_published_by_gstreamer(
     isolated_meeting: Meeting, tmp_path: Path
 ) -> None:

@@ -77,6 +77,7 @@ async def test_two_phones_with_one_invitation_link_join_as_separate_guests_at_tw
         assert anna.problems == ben.problems == olga.problems == []
 
 
+@pytest.mark.soak  # test_guest_moderation.py simulates revocations
 async def test_revoking_an_invitation_rejects_new_guests_but_keeps_an_admitted_guest_in_the_call(
     meeting: Meeting,
 ) -> None:

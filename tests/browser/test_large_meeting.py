@@ -42,6 +42,7 @@ async def wait_until_only_visible_are_received(node: RunningNode, page: Page, id
     return visible
 
 
+@pytest.mark.soak  # test_react.py hides tiles, and test_native_media.py changes their size
 async def test_only_visible_cameras_are_received_and_every_speaker_is_heard(meeting: Meeting) -> None:
     node = await meeting.node(media={"engine": "native"})
     bots = [await join_with_camera(meeting, n, sends_frames=n in (FIRST, SPEAKER, LAST)) for n in range(PEOPLE)]

@@ -74,6 +74,7 @@ async def camera_of(page: Page, identity: str, **minimum: int) -> dict[str, Any]
     return camera
 
 
+@pytest.mark.soak  # test_livekit_javascript.py has the SDK, and test_livekit_tracks.py the codecs
 async def test_livekit_browsers_exchange_vp9_and_h264_and_a_client_without_vp9_gets_the_backup_codec(
     conference: Conference,
 ) -> None:

@@ -34,7 +34,7 @@ REPEATED = (
     "`MoveParticipant`",
     "`UpdateSubscriptions`",
 )
-"""Scenarios that CI runs with the Python SDK, and therefore not with one peer connection of this SDK."""
+"""Scenarios that CI runs with the Python SDK or with two peer connections, and therefore not with one."""
 
 
 @pytest.mark.parametrize(

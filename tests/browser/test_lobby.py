@@ -19,6 +19,7 @@ HEARS_ONESELF = """async () => {
 }"""
 
 
+@pytest.mark.soak  # test_call_element.py chooses devices in a preview
 @pytest.mark.full_chromium
 async def test_device_choices_of_the_lobby_preview_apply_to_the_call_and_outlast_leaving_and_reloading(
     meeting: Meeting,

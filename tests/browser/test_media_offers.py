@@ -138,6 +138,7 @@ async def test_sfu_rejects_only_the_unsupported_sections_of_an_sdp_offer_and_let
     await moves(ben)
 
 
+@pytest.mark.soak  # other tests here send simulcast to the native engine
 async def test_aiortc_media_engine_forwards_the_largest_simulcast_encoding_across_renegotiation(
     meeting: Meeting,
 ) -> None:
@@ -294,7 +295,7 @@ async def test_each_viewer_of_an_svc_video_receives_the_layers_that_it_needs(mee
                 break
 
 
-@pytest.mark.soak  # the tests around this one forward and record spatial layers
+@pytest.mark.soak  # another test here forwards spatial layers
 async def test_meeting_page_and_documented_player_show_av1_with_spatial_layers_at_full_size(meeting: Meeting) -> None:
     node = await meeting.node(media={"engine": "native"}, doors=WHIP_ENABLED)
     anna = await meeting.client("anna")
@@ -316,7 +317,8 @@ async def test_meeting_page_and_documented_player_show_av1_with_spatial_layers_a
         )
 
 
-@pytest.mark.parametrize("codec", [*for_soak("VP9"), "AV1"])
+@pytest.mark.soak  # test_room_recording.py records video, and test_livekit_egress.py mixes it
+@pytest.mark.parametrize("codec", ["VP9", "AV1"])
 async def test_video_with_spatial_layers_is_recorded_at_full_size_and_mixed_into_a_composite(
     meeting: Meeting, tmp_path: Path, codec: str
 ) -> None:

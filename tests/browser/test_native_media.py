@@ -35,6 +35,7 @@ async def test_a_call_works_over_tcp_when_udp_is_blocked(meeting: Meeting) -> No
     await anna.wait_for_audio("ben")
 
 
+@pytest.mark.soak  # test_demo_page_chat.py sends a reaction, and test_media_node.py has data channels
 async def test_emoji_reactions_are_sent_over_data_channels_of_the_sfu(meeting: Meeting) -> None:
     wire, far_wire = WebSocketProxy(), WebSocketProxy()
     node = await meeting.node(media={"engine": "native"})
@@ -141,6 +142,7 @@ async def test_a_late_joiner_receives_a_static_screen_share_in_high_resolution(
         await wait_until_sharp(cleo, "anna")
 
 
+@pytest.mark.soak  # the simulations of `sfu` limit the bandwidth
 @pytest.mark.shaped_link
 async def test_low_bandwidth_selects_a_low_layer_until_the_bandwidth_recovers(meeting: Meeting) -> None:
     node = await meeting.node(media={"engine": "native"})

@@ -37,6 +37,7 @@ async def call(tmp_path: Path) -> AsyncIterator[ShapedCall]:
         yield call
 
 
+@pytest.mark.soak  # test_demo_page_reconnects.py renegotiates a failed connection
 @NODE_MODE_IN_CI
 async def test_media_recover_after_a_network_change_before_the_connection_fails(call: ShapedCall, mode: str) -> None:
     """Browsers give a dead connection up after 15 s. `make bench-networks` measures how soon media are really back."""

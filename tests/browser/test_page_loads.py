@@ -77,6 +77,7 @@ async def test_meeting_page_shows_an_error_for_a_missing_script_and_keeps_the_in
     await expect(page).to_have_url(address)
 
 
+@pytest.mark.soak  # another test here has the meeting page without its script
 async def test_admin_console_shows_an_error_if_its_script_is_missing(meeting: Meeting) -> None:
     node = await meeting.enter_context(node_of_an_operator())
     page = (await meeting.open("about:blank")).page

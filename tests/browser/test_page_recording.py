@@ -30,6 +30,7 @@ async def played(browser: Browser, file: Path) -> list[int]:
     return size
 
 
+@pytest.mark.soak  # test_console.py and test_room_recording.py start recordings
 async def test_a_meeting_host_records_the_call_and_all_participants_see_the_recording_indicator(
     browser: Browser, tmp_path: Path
 ) -> None:

@@ -247,6 +247,7 @@ async def test_y_webrtc_documents_converge_among_the_tokens_of_one_room(meeting:
     assert await stranger.run("words") == []
 
 
+@pytest.mark.soak  # test_relay_doors.py kills the node that owns ids and topics
 @pytest.mark.default_timeouts
 @pytest.mark.parametrize("balancer", ["haproxy"])
 async def test_peers_keep_their_channels_and_regain_ids_and_topics_after_a_node_is_killed(

@@ -107,6 +107,7 @@ async def test_players_of_the_game_see_the_same_positions_scores_and_coin(meetin
     await expect(ben_at_anna).to_have_count(0)
 
 
+@pytest.mark.soak  # test_channels_with_python.py sends files
 async def test_files_arrive_intact_at_a_page_and_at_python(meeting: Meeting, node: Node, tmp_path: Path) -> None:
     anna = await open_example(meeting, node, "files.html")
     program, code = (EXAMPLES / "receive_file.py").read_text("utf-8"), URL(anna.page.url).fragment

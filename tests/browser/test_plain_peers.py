@@ -137,7 +137,8 @@ async def test_plain_peer_calls_our_client(peer: PlainPeer, isolated_meeting: Me
         await plays_the_peer()
 
 
-@pytest.mark.parametrize("client", ["page", *for_soak("Python")])
+@pytest.mark.soak  # another test here has the opposite direction
+@pytest.mark.parametrize("client", ["page", "Python"])
 async def test_our_client_calls_a_plain_peer(peer: PlainPeer, isolated_meeting: Meeting, client: str) -> None:
     async with peer.running(isolated_meeting, "answer"):
         plays_the_peer = await CLIENTS[client](isolated_meeting)

@@ -7,6 +7,7 @@ publisher, so each test has many.
 import asyncio
 from typing import Any
 
+import pytest
 from playwright.async_api import Page
 
 from harness.browsers.browser import chromium, headless_shell_path, participant
@@ -100,6 +101,7 @@ async def test_no_publisher_that_offers_flexfec_starves(meeting: Meeting) -> Non
     await assert_no_publisher_starves(lambda: run(page, "uplinks"), 2 * len(rooms))
 
 
+@pytest.mark.soak  # another test here checks that no publisher starves
 async def test_no_publisher_starves_after_it_has_stopped_other_videos(meeting: Meeting) -> None:
     rooms = [f"room-{number}" for number in range(6)]
     node, page = await meeting.node(), await meeting.page()

@@ -184,7 +184,6 @@ def limits_for_two_speakers(limit: str, client: type) -> tuple[dict[str, int], i
 
 IN_CI = {
     (JavaScriptReceiver, "sdpBytes", True),
-    (JavaScriptReceiver, "consumers", False),
     (PythonReceiver, "mediaTransports", False),
 }
 

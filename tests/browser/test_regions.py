@@ -39,6 +39,7 @@ def media_nodes(node: ClusterNode) -> dict[str, str | None]:
     return {participant["identity"]: participant.get("mediaNode") for participant in participants}
 
 
+@pytest.mark.soak  # test_media_across_nodes.py kills nodes of a call that spans them
 async def test_simulcast_crosses_regions_and_a_killed_node_leaves_the_other_regions_connections_intact(
     meeting: Meeting, tmp_path: Path
 ) -> None:

@@ -124,6 +124,7 @@ async def renegotiate_in_every_way(call: Call) -> None:
     await check("a new BUNDLE tag on the recycled first m-line")
 
 
+@pytest.mark.soak  # test_media_offers.py and test_shared_offers.py renegotiate with Chromium
 async def test_chromium_plays_all_tracks_after_each_kind_of_renegotiation(meeting: Meeting) -> None:
     node = await meeting.node(**NODE)
     page = await meeting.page()

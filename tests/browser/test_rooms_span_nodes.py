@@ -68,7 +68,7 @@ async def says(person: Participant, *lines: str) -> set[str]:
     return said
 
 
-@pytest.mark.soak  # test_production_page.py and test_regions.py kill nodes during calls of browsers
+@pytest.mark.soak  # test_production_page.py kills a node during calls of browsers
 @pytest.mark.measured_gaps
 async def test_a_call_survives_killed_nodes_and_only_their_own_clients_reconnect(
     meeting: Meeting, tmp_path: Path
@@ -137,6 +137,7 @@ async def test_meeting_page_reports_a_move_from_a_frozen_node_without_a_duration
             cluster.nodes["b"].process.kill()
 
 
+@pytest.mark.soak  # test_production_page.py moves calls between nodes
 async def test_call_moves_to_a_node_that_started_after_the_pages_were_loaded(meeting: Meeting, tmp_path: Path) -> None:
     with process_cluster(tmp_path, "a", *FLAGS) as cluster:
         first = cluster.nodes["a"]

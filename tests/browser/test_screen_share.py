@@ -2,6 +2,7 @@
 
 import asyncio
 
+import pytest
 from playwright.async_api import expect
 
 from harness.browsers.browser import KEPT
@@ -117,6 +118,7 @@ async def test_meeting_page_enlarges_a_remote_or_pinned_tile_and_shows_a_placeho
     assert anna.problems == []
 
 
+@pytest.mark.soak  # another test here shares a screen
 async def test_no_screen_share_encoding_has_a_frame_rate_limit(meeting: Meeting) -> None:
     """Chromium applies the limit of one encoding to all of them. `make bench-networks` measures the frame rate."""
     await meeting.node(media={"engine": "native"})
@@ -140,6 +142,7 @@ async def test_screen_share_audio_is_stereo(meeting: Meeting, mode: str) -> None
         await ben.page.evaluate(_HEARS_STEREO, "anna")
 
 
+@pytest.mark.soak  # another test here shares a screen with audio
 async def test_peer_to_peer_audio_and_video_of_one_source_share_a_media_stream(meeting: Meeting) -> None:
     anna, ben = await meeting.two_participants("p2p", scripts=[KEPT])
     await anna.click("screen")

@@ -39,6 +39,7 @@ COUNTED = """{
 }"""
 
 
+@pytest.mark.soak  # other tests here change settings, and test_demo_page.py toggles devices
 async def test_keyboard_shortcuts_toggle_devices_and_notification_sounds_can_be_disabled(meeting: Meeting) -> None:
     node = await meeting.node()
     anna = await meeting.join("anna", "p2p", scripts=[COUNTED])
@@ -91,6 +92,7 @@ async def test_meeting_page_language_follows_the_browser_and_can_be_changed_in_t
     assert anna.problems == []
 
 
+@pytest.mark.soak  # other tests here change settings
 @pytest.mark.full_chromium
 async def test_video_tiles_move_to_a_picture_in_picture_window_and_back(meeting: Meeting) -> None:
     anna, ben = await meeting.two_participants("p2p")

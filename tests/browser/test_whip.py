@@ -137,6 +137,7 @@ async def test_meeting_page_and_eyevinn_whep_player_play_video_from_the_eyevinn_
     assert ROOM not in node.node.plane.sessions.rooms
 
 
+@pytest.mark.soak  # another test here plays in a browser, and doors/test_whip.py restarts FFmpeg
 async def test_documented_whep_player_page_plays_an_ffmpeg_stream_in_stereo_and_reconnects(
     meeting: Meeting, tmp_path: Path
 ) -> None:

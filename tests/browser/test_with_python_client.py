@@ -8,7 +8,6 @@ from playwright.async_api import Page, expect
 
 from harness.browsers.browser import KEPT
 from harness.browsers.meeting_page import ROOM, Meeting
-from harness.suite.suites import for_soak
 from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client.peer_call import PeerCall
 from palaver.rtc.patterns import TestPicture, TestTone
@@ -55,7 +54,8 @@ async def test_meeting_page_plays_audio_and_video_of_the_python_client(meeting: 
     await anna.wait_for_audio("bot")
 
 
-@pytest.mark.parametrize("place", ["the meeting page", *for_soak("<palaver-call>")])
+@pytest.mark.soak  # test_client_media.py has two of each, and another test here one
+@pytest.mark.parametrize("place", ["the meeting page", "<palaver-call>"])
 async def test_meeting_page_plays_two_microphones_of_a_python_client_and_shows_a_tile_per_camera(
     meeting: Meeting, place: str
 ) -> None:
@@ -156,6 +156,7 @@ async def wait_for_cameras(page: Page, place: str, widths: list[int]) -> None:
         await page.evaluate(_ARE_WIDE, [TILES[place][0], widths])
 
 
+@pytest.mark.soak  # other tests here call the Python client
 async def test_meeting_page_shows_both_cameras_of_a_python_client_that_only_answers_also_after_its_restart(
     meeting: Meeting,
 ) -> None:

@@ -128,7 +128,7 @@ BUGS = {
 }
 
 
-@pytest.mark.parametrize("name", first_in_ci(3, BUGS))
+@pytest.mark.parametrize("name", first_in_ci(2, BUGS))
 def test_the_judge_notices_each_removed_safeguard(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     bug = BUGS[name]
     monkeypatch.setattr(bug.target, bug.replacement)

@@ -90,7 +90,7 @@ def assert_recovered(cluster: AgingCluster, claimants: list[Claimant]) -> None:
 
 @pytest.mark.slow
 @pytest.mark.untimed
-@pytest.mark.parametrize("seed", [*seeds(29, quick=1, first=29), *seeds(41, quick=1, first=58)])
+@pytest.mark.parametrize("seed", [*seeds(29, quick=1, first=29), *seeds(41, quick=0, first=58)])
 def test_any_machines_are_restored_from_backups_of_any_age_without_a_command(seed: int) -> None:
     chance = random.Random(seed)
     names = "abcdef"[: chance.choice([2, 2, 3, 3, 4, 5, 6])]

@@ -47,9 +47,18 @@ SLICES = {
         "browsers behind NATs, firewalls and poor links",
         "^tests/browser" + _files(r"\w*network\w*|turn_\w+|high_latency|poor_sender|one_server_meeting|page_loads"),
     ),
+    "livekit": Slice("LiveKit's SDKs and applications", "/test_livekit_|" + _integration("livekit")),
+    "browser-pages": Slice(
+        "the meeting page, the call element, the console and the example applications",
+        "^tests/browser"
+        + _files(
+            r"demo_page\w*|call_element|console|invitations|lobby|user_preferences|webinar|build_an_app|classroom"
+        ),
+    ),
     "browsers": Slice("the other variants in browsers", "^tests/browser/"),
     "real-clusters": Slice("the other variants of clusters and workers", _integration("cluster|workers")),
-    "failures": Slice("failing nodes and disks, and what clients notice", _integration("failures|client|agents|node")),
+    "failure-table": Slice("what each kind of client notices of each failure", _files("failure_table")),
+    "failures": Slice("the other failures of nodes and disks", _integration("failures|client|agents|node")),
     "deployments": Slice("deployments, web servers and commands", _integration("deployment|embedding|cli")),
     "benchmarks": Slice("a short run of each benchmark that has no test of its own", _files("short_runs")),
     "load-tests": Slice(
@@ -58,7 +67,8 @@ SLICES = {
     "client-histories": Slice("further seeds of the shipped clients in simulation", _files("client_histories")),
     "simulations": Slice("further seeds of the simulations", "^tests/(unit|properties|compat)/"),
     "builds": Slice("builds of palaver-core from source, and upgrades of old data", r"^tests/(soak/|test_\w+\.py)"),
-    "protocols": Slice("the remaining variants: doors, LiveKit, media, recordings and the admin API", ""),
+    "recorders": Slice("recorders, mixes and uploads", _integration("recording")),
+    "protocols": Slice("the remaining variants: doors, media, health issues and the admin API", ""),
 }
 """Slices by name. A test belongs to the first one whose pattern matches, and the last one matches every test."""
 

@@ -16,7 +16,7 @@ Within a suite, `--schedule` selects the tests that can share a run of pytest:
 | parallel | all others |
 """
 
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 from pathlib import Path
 
 import pytest
@@ -62,6 +62,11 @@ def slow(*values: object) -> list[object]:
 def for_soak(*values: object) -> list[object]:
     """Return values as parameters that belong to the soak suite. Another parameter must show the same behaviour in CI."""
     return [pytest.param(value, marks=pytest.mark.soak) for value in values]
+
+
+def soak_for(chosen: Container[object], values: Iterable[object]) -> list[object]:
+    """Return values as parameters, of which the chosen ones belong to the soak suite."""
+    return [pytest.param(value, marks=pytest.mark.soak) if value in chosen else value for value in values]
 
 
 def for_release(*values: object) -> list[object]:

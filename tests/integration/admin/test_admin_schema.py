@@ -39,7 +39,7 @@ def has_no_end(operation: Any) -> bool:
 
 
 @pytest.mark.parametrize("examples", [2, *for_soak(20)])
-@pytest.mark.parametrize("mode", ["positive", "negative"])
+@pytest.mark.parametrize("mode", [*for_soak("positive"), "negative"])
 def test_admin_api_conforms_to_its_openapi_document(api: Any, mode: str, examples: int) -> None:
     """Every operation: no request breaks the node, what does not fit is refused, and each answer is a documented one."""
     operations = [each.ok() for each in api.get_all_operations()]

@@ -29,6 +29,7 @@ async def join(node: ClusterNode, identity: str, room: str = "plenum", role: Any
         return await client.join(room)
 
 
+@pytest.mark.soak  # test_state.py reads prepared rooms from the disk
 @also_over_nats_for_soak
 async def test_preconfigured_room_survives_the_loss_of_every_node(tmp_path: Path, transport: tuple[str, ...]) -> None:
     with process_cluster(tmp_path, "abc", *transport) as cluster:

@@ -25,6 +25,7 @@ async def come(node: ClusterNode, code: str) -> str:
         return (await guest.join(ROOM, name="Anna")).you.identity
 
 
+@pytest.mark.soak  # test_room_locks.py and test_guest_moderation.py simulate crashes and restarts
 @also_over_nats_for_soak
 async def test_invitation_and_lock_survive_the_loss_of_a_node_and_a_restart_of_the_whole_cluster(
     tmp_path: Path, transport: tuple[str, ...]

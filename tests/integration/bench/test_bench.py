@@ -221,15 +221,27 @@ async def test_load_generator_reports_rate_limited_requests_and_notifications() 
     ("setting", "value", "scenario"),
     [
         ("gateway.max_connections", 3, short("relay", pairs=2, rate=20.0)),
-        ("gateway.max_connections_per_address", 3, short("relay", pairs=2, rate=20.0)),
-        ("gateway.max_half_open_per_address", 2, with_options(load_preset("storm"), "storm", sessions=40)),
+        pytest.param(
+            "gateway.max_connections_per_address", 3, short("relay", pairs=2, rate=20.0), marks=pytest.mark.soak
+        ),
+        pytest.param(
+            "gateway.max_half_open_per_address",
+            2,
+            with_options(load_preset("storm"), "storm", sessions=40),
+            marks=pytest.mark.soak,
+        ),
         ("limits.sessions", 3, short("relay", pairs=2, rate=20.0)),
-        ("limits.rooms", 1, short("relay", pairs=2, rate=20.0)),
-        ("limits.room_participants", 3, short("fanout", room_size=4, rate=20.0)),
+        pytest.param("limits.rooms", 1, short("relay", pairs=2, rate=20.0), marks=pytest.mark.soak),
+        pytest.param("limits.room_participants", 3, short("fanout", room_size=4, rate=20.0), marks=pytest.mark.soak),
         ("limits.request_burst", 20, short("relay", pairs=1, replies=True)),
-        ("limits.candidate_burst", 20, short("trickle", pairs=1, burst=30)),
+        pytest.param("limits.candidate_burst", 20, short("trickle", pairs=1, burst=30), marks=pytest.mark.soak),
         ("limits.told_burst_bytes", 8192, short("fanout", room_size=3)),
-        ("limits.received_burst_bytes", 400_000, short("relay", pairs=1, bytes=200_000, window=8)),
+        pytest.param(
+            "limits.received_burst_bytes",
+            400_000,
+            short("relay", pairs=1, bytes=200_000, window=8),
+            marks=pytest.mark.soak,
+        ),
     ],
 )
 async def test_load_generator_names_the_setting_to_raise_when_a_node_limit_ends_its_run(

@@ -41,6 +41,7 @@ def test_signaling_benchmarks_fail_if_a_node_refuses_a_part_of_the_messages(stac
         list(measure_rounds({"limited": server}, FULL))
 
 
+@pytest.mark.soak  # another test here has a benchmark that must fail
 def test_benchmark_fails_if_its_requests_take_the_slow_path_or_its_sockets_move_late(
     stack: ExitStack, tmp_path: Path
 ) -> None:

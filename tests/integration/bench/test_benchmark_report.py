@@ -22,7 +22,6 @@ from harness.networks.host_network import needs_hosts
 from harness.programs.go import GO, QUICK_BUILD
 from harness.programs.npm import needs_npm
 from harness.programs.readme import WITHOUT_BUILDS, commands, terminal
-from harness.suite.suites import for_soak
 from palaver.cli.bench import call_script
 from palaver.core import BroadcastReceived
 
@@ -65,8 +64,9 @@ def run_benchmark(module: str, *arguments: str | Path) -> str:
     return subprocess.check_output([sys.executable, "-m", module, *arguments], cwd=ROOT, text=True)
 
 
+@pytest.mark.soak  # test_cli_bench.py and the tests in benches/ run the programs of the report
 @pytest.mark.skipif(GO is None, reason="needs Go")
-@pytest.mark.parametrize("option", ["", *for_soak("--all")], ids=["rates", "all"])
+@pytest.mark.parametrize("option", ["", "--all"], ids=["rates", "all"])
 def test_benchmark_report_has_the_figures_of_the_readme_first_and_every_figure_in_a_chart(
     option: str, tmp_path: Path
 ) -> None:
@@ -152,7 +152,7 @@ def test_node_benchmark_prints_a_ratio_for_every_operation() -> None:
     assert len(re.findall(r"µs \| (?:60 members|earlier release): [\d,.]+ µs \| \d", output)) == 8, output
 
 
-@pytest.mark.soak  # like the other benchmarks besides `make bench`
+@pytest.mark.soak  # like the other benchmarks
 def test_call_benchmark_fills_a_call_by_every_protocol_and_measures_the_wait_of_another_room() -> None:
     output = run_benchmark("benches.calls.call_setup", "--quick")
     assert len(re.findall(r"CPU for a call of [24]: [^|]+(?:\| [\d,]+ ms ){3}\| [1-9]\d* \| [\d.]+ MB", output)) == 6

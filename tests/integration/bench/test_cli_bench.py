@@ -84,7 +84,7 @@ async def test_bench_runs_a_custom_scenario_file(node: RunningNode, config: str,
     assert json.loads(out)["stages"][0]["arrived"] >= 16
 
 
-@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
+@pytest.mark.parametrize("number", [signal.SIGINT, *for_soak(signal.SIGTERM)])
 async def test_bench_command_prints_partial_results_when_a_signal_stops_it(
     number: int, node: RunningNode, config: str
 ) -> None:
@@ -99,6 +99,7 @@ async def test_bench_command_prints_partial_results_when_a_signal_stops_it(
     assert not sessions, "the clients said goodbye"
 
 
+@pytest.mark.soak  # another test here stops the command with a signal
 async def test_bench_command_stopped_during_a_load_ramp_prints_the_highest_rate_that_passed(
     node: RunningNode, config: str
 ) -> None:
@@ -124,7 +125,8 @@ async def test_bench_connects_over_tls_and_verifies_the_certificate(config: str,
     assert "certificate" in err and "with --ca" in err
 
 
-@pytest.mark.parametrize("names", [(), *for_soak(("-addext", "subjectAltName=DNS:localhost"))])
+@pytest.mark.soak  # another test here verifies a certificate
+@pytest.mark.parametrize("names", [(), ("-addext", "subjectAltName=DNS:localhost")])
 async def test_bench_accepts_a_self_signed_certificate_as_ca(
     names: tuple[str, ...], config: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -159,6 +161,7 @@ async def test_bench_measures_all_workers_that_share_a_port(tmp_path: Path) -> N
     assert figures["server"]["pids"] == sorted(workers)
 
 
+@pytest.mark.soak  # another test here measures workers
 async def test_bench_follows_redirects_to_the_worker_that_owns_the_room(tmp_path: Path) -> None:
     tls, authority = certified(tmp_path)
     gateway = tls | {"worker_url": "wss://localhost:{port}/v1"}
@@ -175,6 +178,7 @@ async def test_bench_follows_redirects_to_the_worker_that_owns_the_room(tmp_path
     assert "redirects (4001): " in table and table.count("note") == table.count("the load generator")
 
 
+@pytest.mark.soak  # other tests here have a wrong URL and no server
 async def test_bench_command_suggests_the_correct_url_if_ws_and_wss_are_confused(
     node: RunningNode, config: str, tmp_path: Path
 ) -> None:
@@ -229,9 +233,9 @@ async def test_bench_command_requires_the_token_key_flag_if_several_signing_keys
     [
         (("relai",), "did you mean relay?"),
         (("relay", "--pairs", "0"), "`int` >= 1"),
-        (("relay", "--url", "http://127.0.0.1"), "must be ws://"),
-        (("relay", "--plot", "/nonexistent/x.svg"), "cannot be written"),
-        (("relay", "--window", "2", "--rate", "5"), "leave out the window"),
+        pytest.param(("relay", "--url", "http://127.0.0.1"), "must be ws://", marks=pytest.mark.soak),
+        pytest.param(("relay", "--plot", "/nonexistent/x.svg"), "cannot be written", marks=pytest.mark.soak),
+        pytest.param(("relay", "--window", "2", "--rate", "5"), "leave out the window", marks=pytest.mark.soak),
         pytest.param(("nowhere.toml",), "cannot be read", marks=pytest.mark.soak),
         pytest.param(("relay", "--sessions", "5"), "no stage has sessions", marks=pytest.mark.soak),
         pytest.param(("relay", "--duration", "soon"), "--duration", marks=pytest.mark.soak),

@@ -129,6 +129,7 @@ def test_livekit_sdk_connects_with_the_environment_variables_that_the_developmen
     assert "garden" in asyncio.run(list_rooms())
 
 
+@pytest.mark.soak  # test_readme_commands.py starts a development server without the flag
 def test_development_server_prints_its_urls_as_text_without_the_json_flag(start: Start) -> None:
     process = start("dev", "--port", "0", "--http-port", "0")
     assert process.stdout is not None
@@ -198,6 +199,7 @@ def test_weak_signing_secret_is_refused_by_the_serve_command_but_not_by_the_deve
     assert "http" in announced(start(*DEV, *weak))
 
 
+@pytest.mark.soak  # another test here starts a node on a port in use
 def test_second_node_on_a_port_fails_and_the_first_keeps_serving(start: Start, tmp_path: Path) -> None:
     config = tmp_path / "palaver.toml"
     config.write_text(f"[auth.keys]\na = '{SECRET}'\n[media]\nembedded = false\n")

@@ -180,6 +180,7 @@ def test_ffmpeg_whip_client_prints_the_retry_delay_while_the_native_media_engine
     assert re.search(f"WHIP encoders {BEING_BUILT}", "".join(message for _, _, message in printed))
 
 
+@pytest.mark.soak  # another test here switches one node
 async def test_nodes_of_one_git_checkout_share_one_build_of_the_native_media_engine_and_all_switch_to_it(
     clone: FreshClone,
 ) -> None:
@@ -198,7 +199,7 @@ async def test_nodes_of_one_git_checkout_share_one_build_of_the_native_media_eng
         ]
 
 
-@pytest.mark.soak  # the test above switches two nodes during a call
+@pytest.mark.soak  # another test here switches a node during a call
 async def test_call_continues_when_its_remote_media_node_switches_from_aiortc_to_the_native_engine(
     clone: FreshClone,
 ) -> None:
@@ -234,11 +235,13 @@ async def test_failed_build_of_the_native_media_engine_is_reported_and_a_manual_
         assert (await ask(node.where["whip"], body=OBS)).status == 201
 
 
+@pytest.mark.soak  # another test here has a build that fails
 async def test_node_reports_that_cargo_is_too_old_to_build_the_native_media_engine(tmp_path: Path) -> None:
     with FreshClone(tmp_path, cargo_version="1.70.0").node() as node:
         assert re.search(r"needs Rust 1\.\d+ or newer", (await refusal(node, "this is cargo 1.70.0")).text)
 
 
+@pytest.mark.soak  # another test here has a build that fails
 async def test_calls_stay_on_aiortc_if_the_native_media_engine_cannot_start(clone: FreshClone) -> None:
     with socket.create_server(("127.0.0.1", 0)) as other:
         port = other.getsockname()[1]

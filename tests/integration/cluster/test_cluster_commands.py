@@ -131,9 +131,8 @@ def test_streaming_command_exits_when_its_stdout_is_closed(shared_state: str) ->
             assert process.stderr.read() == b""
 
 
-@pytest.mark.parametrize(
-    ("killed", "after"), [pytest.param("b", "dead", marks=pytest.mark.soak), ("bc", "unreachable")]
-)
+@pytest.mark.soak  # test_health_issues.py runs the doctor with a lost member
+@pytest.mark.parametrize(("killed", "after"), [("b", "dead"), ("bc", "unreachable")])
 def test_doctor_reports_several_killed_nodes_as_unreachable_in_one_finding(
     tmp_path: Path, killed: str, after: str
 ) -> None:

@@ -52,6 +52,7 @@ def test_config_reload_admits_an_added_node_key_to_the_cluster_and_refuses_a_rem
         assert alive_members(first) == {"a"}
 
 
+@pytest.mark.soak  # another test here reloads the admitted keys
 def test_config_reload_admits_nodes_of_an_added_cluster_authority_and_refuses_those_of_a_removed_one(
     tmp_path: Path,
 ) -> None:

@@ -201,6 +201,7 @@ def test_rebuilt_seed_is_found_before_it_founds_a_second_cluster(tmp_path: Path,
         cluster.wait_until_formed()
 
 
+@pytest.mark.soak  # other tests here have single nodes that wait for their seed
 def test_workers_that_reach_only_each_other_stay_alive_and_unready_until_their_seed_runs(tmp_path: Path) -> None:
     port = free_port()
     flags = ("--workers", "2", "--gossip-port", "0", "--join", f"127.0.0.1:{port}")

@@ -16,6 +16,7 @@ from harness.services.nats import needs_nats
 pytestmark = [needs_hosts(), needs_go, pytest.mark.default_timeouts, pytest.mark.timeout(900)]
 
 
+@pytest.mark.soak  # test_voter_recovery.py simulates these, and test_histories_on_hosts.py has real faults
 async def test_a_killed_leader_an_empty_disk_and_closed_links_break_no_promise(tmp_path: Path) -> None:
     await run_sequence(
         tmp_path, OperationSequence(0, Layout(3, "refuse"), ("kill_leader", "replace_disk", "close_links"))

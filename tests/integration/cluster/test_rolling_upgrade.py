@@ -236,6 +236,7 @@ def test_each_cli_command_works_against_a_node_of_the_earlier_release(site: Site
     process.terminate()
 
 
+@pytest.mark.soak  # the next test also waits for video after each step
 @needs_shared_rooms
 @without_ice_timeout
 async def test_video_continues_after_each_step_of_a_rolling_upgrade(site: Site, earlier: Path) -> None:

@@ -487,6 +487,7 @@ def serial_or_none(authority, port):
         return read_serial(authority, port)
 
 
+@pytest.mark.soak  # other tests here order and store a certificate in one process
 def test_workers_share_one_order_also_after_a_restart_of_the_first(tmp_path):
     port = free_port()
     flags = ("--port", str(port), "--workers", "2")

@@ -54,6 +54,7 @@ def announced(client: Client) -> list[str]:
     return [*dict.fromkeys(re.findall(r"(?i) udp \d+ (\S+ \d+) typ", sdp))]
 
 
+@pytest.mark.soak  # another test here forwards video behind NAT
 @needs_hosts()
 @without_ice_timeout
 async def test_call_from_outside_crosses_a_pipe_and_is_recorded_behind_nat(

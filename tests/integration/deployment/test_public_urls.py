@@ -21,6 +21,7 @@ from harness.processes.settings import node_settings
 from harness.rtc.encoder import encoder
 from harness.rtc.whip import ENCODER, ask, endpoint_url
 from harness.services.proxies import ProxyAddresses, nginx_site, proxy
+from harness.suite.suites import for_soak
 from harness.suite.waiting import wait_until
 from palaver.cli.doctor import check_target, meeting_page
 from palaver.cli.invite import find_meeting_page
@@ -168,7 +169,7 @@ async def test_doctor_names_the_setting_for_a_proxy_with_only_the_websocket_belo
 
 @pytest.mark.slow
 @needs_nginx
-@pytest.mark.parametrize("layout", ["all", "websocket"])
+@pytest.mark.parametrize("layout", ["all", *for_soak("websocket")])
 async def test_whip_clients_end_their_sessions_in_both_layouts(
     tmp_path: Path, layout: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -133,6 +133,7 @@ def test_systemd_reload_with_invalid_settings_fails_without_signaling_the_node(
         service.wait_for_notification("RELOADING")
 
 
+@pytest.mark.soak  # another test here passes the socket to one process
 async def test_workers_share_the_socket_passed_by_systemd(service: ServiceManagerStub) -> None:
     url = "ws://{}:{}/v1".format(*service.port.getsockname())
     with service.started("--workers=2"):

@@ -214,12 +214,13 @@ async def write_during(step, lessons: list[Lesson]) -> None:
     await task
 
 
+@pytest.mark.soak  # test_web_workers.py and test_rolling_restart.py replace processes under clients
 @pytest.mark.parametrize(
     ("command", "replacements", "stops_first"),
     [
         pytest.param(GUNICORN, 1, False, id="gunicorn"),
-        pytest.param(UVICORN, 4, False, id="uvicorn", marks=soak),
-        pytest.param(GUNICORN, 3, True, id="stop-first", marks=soak),
+        pytest.param(UVICORN, 4, False, id="uvicorn"),
+        pytest.param(GUNICORN, 3, True, id="stop-first"),
     ],
 )
 async def test_seats_state_bans_and_majority_outlast_rolling_deployments(command, replacements, stops_first, tmp_path):

@@ -14,7 +14,6 @@ from harness.processes.node import running_node
 from harness.rtc.encoder import encoder
 from harness.rtc.video_measurements import NATIVE
 from harness.rtc.whip import CREDENTIALS, ENCODER, FRAGMENT, WHIP_ENABLED, ask, endpoint_url, player
-from harness.suite.suites import for_soak
 from harness.suite.waiting import wait_until
 from palaver.doors.client import InProcessClient
 from palaver.doors.livekit.ingress_store import IngressStore, new_ingress
@@ -44,7 +43,8 @@ def has_sessions(node: ClusterNode, room: str, *identities: str) -> bool:
     return {identity.partition("~")[0] for identity in here} >= set(identities)
 
 
-@pytest.mark.parametrize("signals", ["SIGKILL SIGTERM", *for_soak("SIGTERM SIGKILL")])
+@pytest.mark.soak  # test_failure_table.py has an encoder in each failure
+@pytest.mark.parametrize("signals", ["SIGKILL SIGTERM", "SIGTERM SIGKILL"])
 async def test_whip_stream_survives_the_loss_of_any_node_but_its_media_node_where_ffmpeg_exits_with_an_error(
     tmp_path: Path, signals: str
 ) -> None:

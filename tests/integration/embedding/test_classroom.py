@@ -89,15 +89,14 @@ async def test_no_hand_and_no_seat_is_lost_or_doubled_while_gunicorn_reloads(kin
         assert "Traceback" not in server.log
 
 
+@pytest.mark.soak  # another test here reloads the workers
 @pytest.mark.default_timeouts
 @pytest.mark.parametrize(
     ("kind", "workers", "grace_ms", "seconds"),
     [
         ("uvicorn-worker", 2, 2_000, 3),
-        pytest.param(
-            "uvicorn-worker", 2, None, 35, marks=pytest.mark.soak
-        ),  # gunicorn kills a silent worker after 30 s
-        pytest.param("gunicorn", 1, None, 25, marks=pytest.mark.soak),
+        ("uvicorn-worker", 2, None, 35),  # gunicorn kills a silent worker after 30 s
+        ("gunicorn", 1, None, 25),
     ],
 )
 async def test_hands_and_seats_outlast_a_reload_whose_workers_start_slowly(kind, workers, grace_ms, seconds, tmp_path):
@@ -112,6 +111,7 @@ async def test_hands_and_seats_outlast_a_reload_whose_workers_start_slowly(kind,
         await move_hands(teacher, pupils, up=False)
 
 
+@pytest.mark.soak  # another test here reloads the workers
 async def test_hands_and_seats_outlast_a_reload_in_which_the_old_worker_stalls(tmp_path):
     (tmp_path / "gunicorn.conf.py").write_text(STALLED_PREDECESSOR)
     async with (

@@ -98,6 +98,7 @@ async def outcomes_after_a_restart(node, postgres):
         return calls, (await join(stack, node, "ada", "physics"))[1]
 
 
+@pytest.mark.soak  # test_last_release.py runs the recipe against today's nodes
 async def test_recipe_survives_a_restart_of_the_database_and_leaks_no_connections(postgres, tmp_path):
     with serving("school", postgres, tmp_path) as node:
         assert await outcomes_after_a_restart(node, postgres) == ({"ada@example.org"}, "joined")

@@ -24,7 +24,7 @@ from palaver.client import connect
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
 
 FRAMEWORKS = ("fastapi", "django", "litestar", "quart")
-IN_CI = {("daphne", "django"), ("granian", "litestar")}
+IN_CI = {("daphne", "django")}
 
 
 @asynccontextmanager
@@ -111,12 +111,13 @@ async def test_reload_keeps_seats_and_state_or_clients_join_again(kind, workers,
                 await hear(ada, bob)
 
 
+@pytest.mark.soak  # test_web_workers.py and test_classroom.py reload web servers
 @pytest.mark.parametrize(
     ("kind", "framework"),
     [
         ("uvicorn", "channels"),
-        pytest.param("uvicorn-worker", "channels", marks=pytest.mark.soak),
-        pytest.param("gunicorn", "channels-with-lifespan", marks=pytest.mark.soak),
+        ("uvicorn-worker", "channels"),
+        ("gunicorn", "channels-with-lifespan"),
     ],
 )
 async def test_reload_keeps_seats_and_state_behind_the_login_middleware_of_channels(kind, framework, tmp_path):

@@ -40,7 +40,9 @@ ONE_OF_EACH_ROW = {(row.roles, row.failures[index % len(row.failures)]) for inde
 """One case of each row. Rows with several failures contribute different ones."""
 PARTS_OF_OTHER_CASES = {((OWNER,), POWER_LOSS), ((OWNER,), DRAIN)}
 """Cases whose failure also strikes the owner in a case of CI, in which that node has further roles."""
-IN_CI = ONE_OF_EACH_ROW - IN_LONG_CALL - PARTS_OF_OTHER_CASES
+OF_OTHER_ROLES = {((OWNER,), KILL), ((HOME,), STALL), ((MEDIA,), STALL)}
+"""Cases whose failure strikes a node with another role in CI."""
+IN_CI = ONE_OF_EACH_ROW - IN_LONG_CALL - PARTS_OF_OTHER_CASES - OF_OTHER_ROLES
 CASES = [
     pytest.param(
         roles,

@@ -127,7 +127,8 @@ async def test_sigterm_ends_each_room_once_and_any_number_of_workers_reopens_it(
         assert closing_events(receiver.taken) == {"participant_left": 12, "track_unpublished": 4, "room_finished": 8}
 
 
-@pytest.mark.parametrize("stops", [("abc",), *for_soak(("a", "b", "c"), ("bc", "a"))], ids="-".join)
+@pytest.mark.soak  # test_cluster_restart.py simulates the restart
+@pytest.mark.parametrize("stops", [("abc",), ("a", "b", "c"), ("bc", "a")], ids="-".join)
 async def test_first_node_of_a_restarted_cluster_has_the_rules_of_all_rooms(
     tmp_path: Path, stops: tuple[str, ...]
 ) -> None:

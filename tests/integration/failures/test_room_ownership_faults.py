@@ -124,6 +124,7 @@ def linked(node: ClusterNode) -> set[str]:
     return set(opened - closed)
 
 
+@pytest.mark.soak  # test_indirect_links.py simulates missing links
 async def test_cluster_member_without_inter_node_links_does_not_disturb_rooms_that_span_nodes(tmp_path: Path) -> None:
     """Such is a node of a release in which rooms did not span nodes."""
     with process_cluster(tmp_path, "a") as cluster:

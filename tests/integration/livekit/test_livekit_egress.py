@@ -153,6 +153,7 @@ async def test_livekit_egress_writes_an_mp4_with_the_audio_and_video_of_all_publ
     assert min(volumes[400], volumes[1000]) > max(0.02, 5 * volumes[2500])
 
 
+@pytest.mark.soak  # another test here writes an MP4
 async def test_livekit_egress_writes_an_ogg_with_the_agent_left_and_a_lossy_caller_right(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

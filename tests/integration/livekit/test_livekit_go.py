@@ -73,6 +73,7 @@ async def test_livekit_go_sdk_receives_audio_published_after_it_joins(node: Runn
         await gus.receives("nora", "video", "audio")
 
 
+@pytest.mark.soak  # other tests here renegotiate
 async def test_livekit_go_sdk_receives_another_codec_in_a_section_that_was_unused_for_two_offers(
     node: RunningNode, program: list[Path]
 ) -> None:
@@ -150,6 +151,7 @@ async def test_audio_and_video_published_by_the_livekit_go_sdk_reach_a_subscribe
         await lena.sees_height("gus", 90)
 
 
+@pytest.mark.soak  # the Python and JavaScript SDKs send simulcast in CI
 async def test_simulcast_camera_of_the_livekit_go_sdk_keeps_its_layers_after_a_second_offer(
     node: RunningNode, program: list[Path]
 ) -> None:

@@ -108,6 +108,7 @@ async def test_server_api_webhooks_and_refreshed_tokens_keep_the_names_across_no
             await wait_until(lambda: expected <= events, "the webhooks have the names")
 
 
+@pytest.mark.soak  # test_failure_table.py has both kinds of clients
 async def test_call_with_both_kinds_of_clients_survives_the_loss_of_its_owner(tmp_path: Path) -> None:
     with process_cluster(tmp_path, "", "--set", "doors.livekit=true") as cluster:
         owner = cluster.start("a").running

@@ -10,9 +10,13 @@ from harness.livekit.raw_client import joined, receive
 from harness.livekit.scenarios import FEATURES, ROOM, join, livekit_url
 from harness.processes.node import running_node
 from harness.rtc.uplinks import assert_no_publisher_starves
+from harness.suite.suites import soak_for
+
+IN_BROWSERS = ("tracks that come and go", "data, RPC, text streams and files")
+"""Scenarios that CI runs with the JavaScript SDK."""
 
 
-@pytest.mark.parametrize("feature", FEATURES)
+@pytest.mark.parametrize("feature", soak_for(IN_BROWSERS, FEATURES))
 async def test_livekit_python_sdk_application_works_unchanged(feature: str) -> None:
     async with running_node(doors={"livekit": True}) as node:
         await FEATURES[feature](node, python_client)

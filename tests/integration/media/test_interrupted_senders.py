@@ -110,6 +110,7 @@ async def test_viewers_at_two_nodes_and_a_recording_continue_when_a_sender_chang
     assert max(frame.time for frame in frames if isinstance(frame, av.AudioFrame)) > pictures[-1].time - 1
 
 
+@pytest.mark.soak  # another test here interrupts a sender
 @pytest.mark.measured_gaps
 @without_congestion
 async def test_libwebrtc_continues_behind_lost_padding_and_at_a_key_frame_without_a_request(tmp_path: Path) -> None:

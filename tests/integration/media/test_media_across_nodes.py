@@ -243,6 +243,7 @@ def regional_host_flags() -> dict[int, tuple[str, ...]]:
     return {host: (*NATIVE, *(f"--set={setting.format(host)}" for setting in settings)) for host in (1, 2)}
 
 
+@pytest.mark.soak  # test_remote_media_machine.py simulates cuts, and another test here blocks the path
 @pytest.mark.default_timeouts
 @pytest.mark.measured_gaps
 @needs_hosts()

@@ -328,7 +328,8 @@ async def test_messages_go_through_data_channels_in_both_directions() -> None:
         await wait_until(lambda: ("alice", "notes", False) in states.channels, "its end is told")
 
 
-@pytest.mark.parametrize("engine", ["native", *for_soak("far native")], indirect=True)
+@pytest.mark.soak  # test_client_channels.py has a slow reader, and other tests here have data channels
+@pytest.mark.parametrize("engine", ["native", "far native"], indirect=True)
 async def test_file_sent_over_a_data_channel_reaches_a_slow_receiver_completely() -> None:
     states = RecordedMediaEvents()
     async with connected_peers("alice", "bob", states=states) as (node, (alice, bob)):

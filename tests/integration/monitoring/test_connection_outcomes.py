@@ -231,6 +231,7 @@ def stun_server(reported):
             server.shutdown()
 
 
+@pytest.mark.soak  # other tests here report failures, and test_turn_server.py changes the media address
 async def test_blocked_call_recovers_when_failures_make_the_node_learn_its_new_public_address(monkeypatch):
     monkeypatch.setattr("palaver.client.blocked_watch.BLOCKED_SECONDS", 0.01)
     monkeypatch.setattr("palaver.node.address_watcher.CHECK_SECONDS", 0.01)

@@ -32,6 +32,7 @@ from harness.processes.overload import overloaded
 from harness.processes.process import serving_process
 from harness.processes.settings import KEY_ID, SECRET, node_settings
 from harness.services import tls
+from harness.suite.suites import soak_for
 from harness.suite.waiting import wait_until
 from palaver.auth.tokens import mint
 from palaver.base.net.acceptor import RESERVED_DESCRIPTORS
@@ -488,10 +489,15 @@ def recording(directory: Path) -> Scene:
 
 SCENES: dict[str, Callable[[Path], Scene]] = {kind: globals()[kind] for kind in ISSUE_RULES}
 """Each kind of trouble has one of its name above."""
+FOR_SOAK = {
+    *("expired", "ticket", "parted", "voters", "release", "links", "banned", "clock", "app"),
+    *("busy", "records", "settings", "keys", "tokens", "webhooks", "tracing", "refusals"),
+}
+"""Kinds that take the same path to the reports as the others, which CI checks."""
 
 
 @needs_promtool
-@pytest.mark.parametrize("kind", SCENES)
+@pytest.mark.parametrize("kind", soak_for(FOR_SOAK, SCENES))
 async def test_each_node_health_issue_appears_in_admin_api_doctor_metrics_alerts_and_log(
     kind: str, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:

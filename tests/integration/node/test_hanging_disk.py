@@ -45,7 +45,8 @@ def names(output, path):
     return any(str(path) in line and HANG in line for line in output.splitlines())
 
 
-@pytest.mark.parametrize("flags", [CLUSTER, *for_soak(())], ids=["cluster", "alone"])
+@pytest.mark.soak  # test_node_disk.py has a node whose sync hangs
+@pytest.mark.parametrize("flags", [CLUSTER, ()], ids=["cluster", "alone"])
 async def test_node_serves_refuses_changes_and_stops_while_all_its_disks_hang(tmp_path, failing_disk_library, flags):
     state, folder = tmp_path / "state", tmp_path / "recordings"
     disk = FailingDisk.make(failing_disk_library, state, tmp_path / "disk")

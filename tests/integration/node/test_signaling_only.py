@@ -7,6 +7,8 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
+import pytest
+
 from harness.clients.barrier import catch_up
 from harness.clients.operator import ADMIN_SETTINGS, ask
 from harness.processes.command import clean_environ
@@ -76,6 +78,7 @@ async def test_node_without_media_loads_no_media_library(tmp_path: Path) -> None
     assert media_libraries(tmp_path) == set()
 
 
+@pytest.mark.soak  # another test here has a single node
 async def test_workers_and_members_without_media_load_no_media_library(tmp_path: Path) -> None:
     with ExitStack() as stack:
         first = stack.enter_context(traced_node(tmp_path / "first", "node.name=first", *MEMBER))

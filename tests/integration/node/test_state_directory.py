@@ -41,6 +41,7 @@ def test_second_node_on_the_same_state_directory_is_refused_and_leaves_the_first
             assert (state / "running.json").read_text() == note
 
 
+@pytest.mark.soak  # test_voter_recovery.py simulates lost disks
 @pytest.mark.slow
 async def test_node_that_has_lost_its_votes_waits_for_the_leases_of_its_previous_process(tmp_path: Path) -> None:
     with serving_process(tmp_path, ADMIN_SETTINGS, *CLUSTER) as node:

@@ -116,6 +116,7 @@ async def test_stopped_egress_stays_stopped_when_the_drain_of_its_recorders_node
         assert not call.alice.room.recorded
 
 
+@pytest.mark.soak  # test_failure_table.py drains the node of a recorder
 async def test_recorder_stays_at_its_drained_node_and_follows_its_room_to_a_trusted_certificate_after_a_crash(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

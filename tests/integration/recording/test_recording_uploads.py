@@ -143,6 +143,7 @@ def test_upload_with_a_fallback_key_replaces_no_object_and_can_be_repeated(
     store.client.delete_bucket_policy(Bucket=BUCKET)
 
 
+@pytest.mark.soak  # other tests here continue an upload and outlast a restart
 async def test_restarted_node_uploads_a_recording_with_a_secret_from_a_file_and_deletes_its_files_only_then(
     store: ObjectStore, tmp_path: Path
 ) -> None:
@@ -246,6 +247,7 @@ def write_stopped_recording(root: Path, id: str, file: str = "") -> Path:
     return folder.path
 
 
+@pytest.mark.soak  # another test here has a mix that fails
 async def test_mix_outlasts_a_full_disk_and_a_signal_and_its_files_end_with_the_retention_time(
     store: ObjectStore, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -279,6 +281,7 @@ async def test_mix_outlasts_a_full_disk_and_a_signal_and_its_files_end_with_the_
     assert {file.name for file in tmp_path.rglob("*")} == {"tuesday", "mix.json", ".part", ".lock", ".upload.json"}
 
 
+@pytest.mark.soak  # a race of the mixer, which other tests here run
 async def test_node_that_stops_just_as_its_mixer_ends_leaves_one_mix(tmp_path: Path) -> None:
     folder = write_stopped_recording(tmp_path, "monday")
     status = part_folder.read_status(folder)
@@ -316,9 +319,10 @@ async def test_failed_mix_uploads_its_sources_and_the_operator_repeats_it_and_de
     assert keys_in(store, "friday/") + keys_in(store, "out/") == []
 
 
+@pytest.mark.soak  # another test here uploads the sources of a mix
 @pytest.mark.parametrize(
     ("upload_sources", "sources"),
-    [pytest.param(True, ["alice.webm", "recording.json"], marks=pytest.mark.soak), (False, [])],
+    [(True, ["alice.webm", "recording.json"]), (False, [])],
 )
 async def test_upload_sources_decides_whether_the_bucket_gets_more_than_the_mix(
     store: ObjectStore, tmp_path: Path, upload_sources: bool, sources: list[str]
@@ -331,6 +335,7 @@ async def test_upload_sources_decides_whether_the_bucket_gets_more_than_the_mix(
     assert {Path(key).name for key in keys_in(store, prefix)} == {"call.ogg", *sources}
 
 
+@pytest.mark.soak  # other tests here upload an egress and delete a recording
 async def test_egress_leaves_only_the_requested_object_and_private_files_until_it_is_deleted(
     store: ObjectStore, tmp_path: Path, request: pytest.FixtureRequest
 ) -> None:
@@ -413,6 +418,7 @@ async def test_deletion_spares_later_objects_covers_absent_nodes_and_versions_an
     assert [folder.name for folder in tmp_path.iterdir()] == ["absent"]
 
 
+@pytest.mark.soak  # another test here names the objects that a deletion leaves
 async def test_deletion_names_the_object_that_the_credentials_may_not_delete(
     store: ObjectStore, tmp_path: Path
 ) -> None:
@@ -423,6 +429,7 @@ async def test_deletion_names_the_object_that_the_credentials_may_not_delete(
     assert (store.read("protected/call.ogg"), [*tmp_path.iterdir()]) == (b"monday", [])
 
 
+@pytest.mark.soak  # test_upload_scheduler.py simulates outages, and another test here deletes
 async def test_deletion_outlasts_an_outage_of_the_store_and_a_restart(store: ObjectStore, tmp_path: Path) -> None:
     write_uploaded_recording(store, root := tmp_path / "calls", "monday", "outage/call.ogg")
     parts = PARTS | {"state_dir": str(tmp_path / "state")}
@@ -545,6 +552,7 @@ def test_doctor_tries_a_write_to_the_configured_store(store: ObjectStore, tmp_pa
     assert error.endswith("SignatureDoesNotMatch (403); check recording.s3_secret")
 
 
+@pytest.mark.soak  # another test here probes the store
 async def test_wrong_secret_is_reported_before_and_during_a_recording_until_a_reload_corrects_it(
     store: ObjectStore, tmp_path: Path
 ) -> None:

@@ -269,7 +269,7 @@ async def test_restarted_node_finalizes_the_recording_files_that_its_crash_left_
     assert duration(file) == pytest.approx(pictures(file)[-1][0], abs=0.2)
 
 
-@pytest.mark.soak  # the tests of a restarted node and of a lost recorder process also kill a recorder
+@pytest.mark.soak  # the tests of a restarted node and of a replaced recorder also kill a recorder
 async def test_killed_record_command_leaves_playable_files_and_the_next_run_continues(tmp_path: Path) -> None:
     async with running_node() as node, participant(node, "alice") as alice:
         await alice.publish(TestPicture())
@@ -297,6 +297,7 @@ async def test_killed_record_command_leaves_playable_files_and_the_next_run_cont
         assert duration(tmp_path / "alice.webm") is not None, "the second command has finished the first file"
 
 
+@pytest.mark.soak  # test_recording_problems.py freezes a recorder
 async def test_a_stalled_recorder_keeps_the_audio_that_arrives_meanwhile(tmp_path: Path) -> None:
     async with running_node(media={"engine": "native", "port": 0}) as node, participant(node, "alice") as alice:
         picture = TestPicture()
@@ -450,6 +451,7 @@ async def test_recording_continues_with_another_recorder_after_its_secret_is_rep
         assert (alice.room.recorded, ends) == (True, [])
 
 
+@pytest.mark.soak  # other tests here restart a node and replace a recorder
 async def test_recording_survives_killed_and_stopped_nodes_and_the_loss_of_its_recorder_process(tmp_path: Path) -> None:
     """Nobody in the room notices, and nothing is missing but seconds."""
     folder = tmp_path / "calls"

@@ -375,6 +375,7 @@ async def restart_worker(node: NodeProcess, worker: dict[str, Any], signal_numbe
     await asyncio.to_thread(poll_until_formed, lambda: [node])
 
 
+@pytest.mark.soak  # test_tuned_paths.py resumes TLS sessions at workers
 async def test_tls_session_resumes_at_any_worker_also_after_a_kill_until_a_reload(tmp_path: Path) -> None:
     current, old = trusting_anybody(), trusting_anybody()
     old.maximum_version = ssl.TLSVersion.TLSv1_2
@@ -672,6 +673,7 @@ def test_supervisor_reports_a_port_in_use_before_it_starts_a_worker(tmp_path: Pa
             pass
 
 
+@pytest.mark.soak  # another test here starts workers beside a port in use
 def test_workers_start_beside_a_program_at_a_port_that_no_setting_names(tmp_path: Path) -> None:
     ports = {free_port() for _ in range(60)}
     port = min(port for port in ports if {port + 1, port + 10, port + 11, port + 20} <= ports)

@@ -49,6 +49,7 @@ def token_for(identity: str) -> str:
     return token.with_ttl(timedelta(hours=1)).to_jwt()
 
 
+@pytest.mark.soak  # test_livekit_meet.py has an application in CI
 @needs_npm
 async def test_element_call_admits_foreign_users_only_to_calls_that_a_local_user_has_started() -> None:
     worker = installed("livekit-client/dist/livekit-client.e2ee.worker.js", HERE).read_text("utf-8")

@@ -105,6 +105,7 @@ async def running_meeting(**settings: Any) -> AsyncIterator[Meeting]:
         yield Meeting(livekit_url(node), backend, webhooks, host, guest)
 
 
+@pytest.mark.soak  # test_livekit_meet.py has an application in CI
 async def test_la_suite_host_is_told_of_the_lobby_and_moderates_a_guest() -> None:
     async with running_meeting() as meeting:
         rooms, host, guest = meeting.backend.room, meeting.host, meeting.guest

@@ -28,7 +28,7 @@ def token_for(user: str, **grants: bool) -> str:
     return token.with_grants(api.VideoGrants(room_join=True, room=ROOM, **grants)).to_jwt()
 
 
-@pytest.mark.soak  # test_livekit_python.py has the server's requests, and test_la_suite_meet.py an application
+@pytest.mark.soak  # test_livekit_python.py has the server's requests, and test_livekit_meet.py an application
 @needs_npm
 async def test_plugnmeet_meeting_outlasts_a_reload_and_obeys_its_server(tmp_path: Path) -> None:
     async with (

@@ -23,6 +23,7 @@ from harness.simulation.voting import (
     stop_orderly,
     voters,
 )
+from harness.suite.suites import for_soak
 from palaver.cluster.rooms import wire
 from palaver.cluster.rooms.router import RoomRouter
 from palaver.cluster.rooms.voting.elections import REMOVAL_SECONDS
@@ -341,10 +342,13 @@ def test_voters_are_silent_without_leases_and_write_nothing_for_renewals(monkeyp
 
 @pytest.mark.slow
 @pytest.mark.untimed
-def test_a_thousand_leases_cost_the_bystanders_among_64_members_no_message(monkeypatch: pytest.MonkeyPatch) -> None:
-    cluster = Cluster(*(f"node-{number}" for number in range(64)))
+@pytest.mark.parametrize("members", [24, *for_soak(64)])
+def test_a_thousand_leases_cost_the_bystanders_no_message(members: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster = Cluster(*(f"node-{number}" for number in range(members)))
     rooms = [f"room-{number}" for number in range(10)]
-    clients = [cluster.enter_at("node-63", f"holder-{number}", room) for room in rooms for number in range(20)]
+    clients = [
+        cluster.enter_at(f"node-{members - 1}", f"holder-{number}", room) for room in rooms for number in range(20)
+    ]
     involved = {*majority_at(cluster, "node-0").voter_names, *map(cluster.owner, rooms)}
     counts = count_votes(monkeypatch)
     for _ in range(3):
