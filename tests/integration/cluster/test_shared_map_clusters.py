@@ -18,6 +18,7 @@ from harness.releases.earlier_release import LAST_RELEASE, earlier_python, missi
 from harness.suite.waiting import TIMEOUT_SECONDS, poll_until
 from palaver.core import BlockingCluster, CapacityError, SharedMap
 
+KEYS_AND_REFUSALS = "sorted(shared), cluster.driver.counters()['refused']"
 EARLIER_MEMBER = """
 from palaver.core import BlockingCluster
 
@@ -104,7 +105,7 @@ def test_a_holder_of_the_last_release_sees_entries_that_end_as_deleted_and_can_r
             earlier.evaluate("shared.set('replaced', b'later'), cluster.flush(60)")
             assert shared["ephemeral"] == b"new"
         poll_until(lambda: shared == {"kept": b"old", "timed": b"new", "replaced": b"later"})
-        assert earlier.evaluate("sorted(shared), cluster.driver.counters()['refused']") == (["kept", "replaced"], 0)
+        poll_until(lambda: earlier.evaluate(KEYS_AND_REFUSALS) == (["kept", "replaced"], 0))
 
 
 @pytest.mark.soak
@@ -126,7 +127,8 @@ def test_entries_that_end_cause_no_repairs_with_a_holder_of_the_last_release() -
         for key in range(150_000):  # more than the tombstones that a map keeps
             poll_until(partial(try_to_set_briefly, shared, f"brief/{key}"))
         poll_until(lambda: count_streams_in_ten_seconds() == 0, seconds=120)
-        assert len(shared) == 1_000 and earlier.evaluate("len(shared), cluster.driver.counters()['refused']") == (0, 0)
+        assert len(shared) == 1_000
+        poll_until(lambda: earlier.evaluate(KEYS_AND_REFUSALS) == ([], 0))
 
 
 def try_to_set_briefly(shared: SharedMap, key: str) -> bool:
