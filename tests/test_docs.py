@@ -42,6 +42,7 @@ SETTINGS = {each.path for each in all_settings()}
 OTHERS = {
     "cluster.address",
     "cluster.has_joined",
+    "cluster.node_id",
     "events.sqlite",
     "http.server",
     "log.next_seq",
