@@ -26,14 +26,15 @@ __all__ = [
     "Alone", "ArgumentError", "AsyncCluster", "Beat", "Blocked", "BlockingCluster", "BroadcastBuffer",
     "BroadcastReceived", "BroadcastsLost", "CapacityError", "Change", "ClusterDriver", "ClusterOptions", "CoreError",
     "DecodeError", "DeliveryStalled", "EngineSetting", "Equivocation", "Event", "FailureDetector", "FanoutStrategy",
-    "Flushed", "GossipBackoff", "GossipEnvelope", "GossipMessage", "GossipStrategy", "IdentityConflict", "JoinProblem",
-    "Joined", "KeyManager", "LinkOffered", "LogFailed", "MapChanges", "Member", "MemberChange", "Members",
+    "Flushed", "GossipBackoff", "GossipEnvelope", "GossipMessage", "GossipStrategy", "Hidden", "IdentityConflict",
+    "JoinProblem", "Joined", "KeyManager", "LinkOffered", "LogFailed", "MapChanges", "Member", "MemberChange", "Members",
     "MembershipTable", "Merged", "MessageCache", "MessageReceived", "MessagesUnconfirmed", "Node", "NodeMetadata",
     "NodeRecord", "Opened", "PairwiseLinks", "PalaverError", "PartitionEnded", "PartitionSuspected", "Paused",
     "Priority", "ProductionNode", "Reachability", "Refused", "ReplayGuard", "ReplyReceived", "RequestError",
     "RequestFailed", "RequestReceived", "Row", "SharedMap", "SignatureError", "State", "StateStore", "Status",
     "Stopped", "StoppedError", "StreamInterrupted", "StreamStart", "Subscribed", "Subscription", "Suspected", "Tags",
-    "Unblocked", "ViewChanged", "Writable", "WriteAheadLog", "node_id_of", "rendezvous", "sign_ban", "sign_ticket",
+    "Unblocked", "Unhidden", "ViewChanged", "Writable", "WriteAheadLog", "node_id_of", "rendezvous", "sign_ban",
+    "sign_ticket",
 ]  # fmt: skip
 
 # The package palaver-core omits the rest of this file.

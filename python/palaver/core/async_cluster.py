@@ -68,6 +68,8 @@ NO_TIMEOUT: Final = 365 * 86_400.0
 """Seconds that the driver, which takes only finite times, gets for a timeout of None."""
 DEPARTURE_SECONDS: Final = 1.0
 """Time that `leave` has for the departure if request handlers have used up its timeout."""
+HIDDEN_OWNERS_SECONDS: Final = 0.5
+"""Interval at which `shards` looks for owners while none is alive. An unreachable member becomes hidden without an event."""
 LEAVING: Final = "the member is leaving"
 """Text of a refusal that the asking member reports as `unreachable`, because another member should get the request."""
 INCOMPLETE_DEPARTURE: Final = (
@@ -334,17 +336,20 @@ class AsyncCluster:
     ) -> AsyncIterator[tuple[frozenset[Key], frozenset[Key]]]:
         """Yield the keys that this member has gained and lost, among the living members with all of `tags`. This is no lock.
 
-        A member owns no keys before its join and from its departure on. Raise StoppedError if it has stopped without `leave`.
+        A member owns no keys before its join, while it is hidden, and from its departure on. Raise StoppedError if it has stopped
+        without `leave`.
         """
         if isinstance(keys, str | bytes):
             raise TypeError("`keys` must be a collection of keys: put a single key into a list")
         keys, owned, weights = list(keys), frozenset[Key](), dict[str, int]()
         while True:
             await self._slice.share()
-            previous, weights = weights, {}
+            previous, weights, recheck = weights, {}, None
             if (self.has_joined or not self._seeds) and not self._is_leaving:
                 with suppress(StoppedError):
-                    weights = {member.node_id: 1 for member in self._select(tags, "alive")}
+                    if not (owners := self._select(tags, "alive")) and tags:
+                        owners, recheck = self._hidden_owners(tags), HIDDEN_OWNERS_SECONDS
+                    weights = {member.node_id: 1 for member in owners}
             if weights != previous:
                 before, owned = owned, frozenset(key for key in keys if self._node_id in rendezvous(key, weights))
                 if owned != before:
@@ -354,7 +359,14 @@ class AsyncCluster:
             else:
                 self._check_running()
                 self._view_changed.clear()
-                await self._view_changed.wait()
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(recheck):
+                        await self._view_changed.wait()
+
+    def _hidden_owners(self, tags: Mapping[str, str]) -> list[Member]:
+        """Return the members with `tags` if all of them are hidden in a working cluster, so that their keys have owners."""
+        members = self._select(tags, "unreachable")
+        return members if all(member.hidden for member in members) and self.peers() else []
 
     async def shared_map(self, timeout: float | None = 10.0, *, accept_partial: bool = False) -> SharedMap:  # noqa: ASYNC109 - the error names the cause
         """Return the cluster's map. The first call of each start makes this member replicate the map, and waits for a copy.

@@ -191,6 +191,19 @@ class PartitionEnded:
 
 
 @dataclass(frozen=True, slots=True)
+class Hidden:
+    """The other members show this one as unreachable, because they cannot reach it or it has only just returned.
+
+    Until ``Unhidden``, the member's own ``Member.status`` is ``unreachable``, too.
+    """
+
+
+@dataclass(frozen=True, slots=True)
+class Unhidden:
+    """This member is no longer hidden."""
+
+
+@dataclass(frozen=True, slots=True)
 class Paused:
     """The native gossip thread has stalled, probably with the whole machine. No member is suspected because of the stall."""
 
@@ -307,6 +320,8 @@ Event = (
     | Flushed
     | PartitionSuspected
     | PartitionEnded
+    | Hidden
+    | Unhidden
     | Paused
     | Blocked
     | Unblocked
@@ -357,7 +372,7 @@ class Member:
     node_id: str
     status: Status
     """Status as this node sees it: ``proven_status``, or this node's own verdict on a member that does not answer while too few
-    others are left to confirm that. A member that fails and returns too often is shown as unreachable."""
+    others are left to confirm that. A ``hidden`` member is shown as unreachable, also to itself."""
     suspected: bool
     """Whether the member does not answer this node's probes. Other nodes may still reach the member."""
     incarnation: int
@@ -381,6 +396,9 @@ class Member:
     decisions on which nodes must agree. Like ``status``, it shows a member's return after a delay."""
     tags: Tags = field(default_factory=Tags)
     """Tags that the member has published. While new tags above 255 bytes are being fetched, these are the previous ones."""
+    hidden: bool = False
+    """Whether the member answers again after a failure, but is still shown as unreachable until it is stable. For this member
+    itself: whether the others show it as unreachable."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -392,6 +410,7 @@ class Reachability:
     suspected: tuple[str, ...]
     """Members that do not answer this node's probes, but are still shown as alive."""
     unreachable: tuple[str, ...]
+    """Other members that are shown as unreachable, including hidden ones."""
     dead: tuple[str, ...]
     partition_suspected: bool
     seeds: str

@@ -422,7 +422,7 @@ impl Driver {
             Reachability {
                 members: members.iter().filter(|member| member.status < Status::Dead).count(),
                 suspected: ids(&|member| member.suspected && member.status == Status::Alive),
-                unreachable: ids(&|member| member.status == Status::Unreachable),
+                unreachable: ids(&|member| member.status == Status::Unreachable && member.id != reactor.engine.id()),
                 dead: ids(&|member| member.status == Status::Dead),
                 partition_suspected: reactor.engine.is_partition_suspected(),
                 seeds: reactor.seeds,

@@ -6,7 +6,7 @@
 //! | 32–39 | incarnation |
 //! | 40–47 | signing time, milliseconds of Unix time by the node's own clock |
 //! | 48 | 0 alive, 4 left |
-//! | 49–… | fields: tag, length, value (text, [`KeyExchangeParams`], [`AdmissionTicket`], tags, ends of streams, program); ascending; unknown ones are kept |
+//! | 49–… | fields: tag, length, value (text, [`KeyExchangeParams`], [`AdmissionTicket`], tags, ends of streams, program, hidden); ascending; unknown ones are kept |
 //! | last 64 | Ed25519 signature over a context string and all before |
 
 use crate::id::hash128;
@@ -30,6 +30,7 @@ const TAG_TAGS_HASH: u8 = 9;
 const TAG_STREAM_ENDS: u8 = 10;
 const TAG_TOPIC_END: u8 = 11;
 const TAG_PROGRAM: u8 = 12;
+const TAG_HIDDEN: u8 = 13;
 
 /// Numbers of a batch and of its first message, for each of a node's lanes of broadcasts.
 ///
@@ -114,6 +115,8 @@ pub struct KeyExchangeParams {
     pub takes_links: bool,
     /// Hash of the node's program, if the cluster has no name of its own. The record of a departure has none.
     pub program: Option<u64>,
+    /// Whether the node has been flapping, and asks all members to show it as unreachable.
+    pub is_hidden: bool,
 }
 
 /// Authority's signed, expiring permission for one node key to join the cluster. See [`crate::engine::AdmissionPolicy`].
@@ -246,6 +249,9 @@ impl NodeRecord {
             bytes.extend_from_slice(&[TAG_PROGRAM, 8]);
             bytes.extend_from_slice(&program.to_le_bytes());
         }
+        if handshake_info.is_some_and(|info| info.is_hidden) {
+            bytes.extend_from_slice(&[TAG_HIDDEN, 0]);
+        }
         Self::decode(SignedBody::sign(CONTEXT, keys, &bytes).as_bytes())
     }
 
@@ -307,6 +313,7 @@ impl NodeRecord {
                     self.admission = Some(AdmissionTicket::from_bytes(value).or(Err(malformed))?);
                 }
                 TAG_LINKS => self.handshake_info.iter_mut().for_each(|info| info.takes_links = true),
+                TAG_HIDDEN => self.handshake_info.iter_mut().for_each(|info| info.is_hidden = true),
                 // Any value is valid here, because all members must accept the same records.
                 TAG_TAGS => self.tags = TagsField::Inline(value.to_vec()),
                 TAG_TAGS_HASH => self.tags = value.try_into().map_or(TagsField::None, TagsField::Hash),
@@ -444,6 +451,7 @@ fn parse_handshake_info(value: &[u8]) -> Result<KeyExchangeParams, Error> {
         versions: (low, high),
         takes_links: false,
         program: None,
+        is_hidden: false,
     })
 }
 
@@ -474,8 +482,14 @@ mod tests {
         let keys = KeyManager::from_seed(&[1; 32]);
         let alive = VersionedStatus::new(5, Status::Alive).unwrap();
         let takes_links = |takes_links| {
-            let handshake_info =
-                KeyExchangeParams { epoch: 1, exchange_key: [2; 32], versions: (1, 1), takes_links, program: None };
+            let handshake_info = KeyExchangeParams {
+                epoch: 1,
+                exchange_key: [2; 32],
+                versions: (1, 1),
+                takes_links,
+                program: None,
+                is_hidden: false,
+            };
             let place = NodeMetadata::default();
             let record =
                 NodeRecord::sign_full(&keys, alive, 0, "", "", &place, Some(&handshake_info), None, &TagsField::None)

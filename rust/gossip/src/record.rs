@@ -43,6 +43,10 @@ pub const KIND_TOPIC_BATCH: u8 = 0x10;
 /// Record type of the first batch and message with topics that are meant for the receiver (8 bytes each). Never stored or forwarded.
 pub const KIND_TOPIC_START: u8 = 0x11;
 
+/// Record type of the time for which the sender will hide the receiver, in milliseconds (4 bytes, little-endian). The body is empty while
+/// the sender gets no answers from the receiver. Never stored or forwarded.
+pub const KIND_HOLD: u8 = 0x0B;
+
 const HEAD: usize = 3;
 const STATUS: usize = 24;
 

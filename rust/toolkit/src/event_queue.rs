@@ -51,6 +51,8 @@ fn is_notice(event: &Event) -> bool {
             | Event::Suspected { .. }
             | Event::PartitionSuspected { .. }
             | Event::PartitionEnded
+            | Event::Hidden
+            | Event::Unhidden
             | Event::Paused(_)
             | Event::IdentityConflict
             | Event::Refused { .. }

@@ -171,6 +171,8 @@ fn engine_event(py: Python<'_>, event: Event) -> PyResult<Bound<'_, PyAny>> {
             new_object(py, "PartitionSuspected", (unreachable, members))
         }
         Event::PartitionEnded => new_object(py, "PartitionEnded", ()),
+        Event::Hidden => new_object(py, "Hidden", ()),
+        Event::Unhidden => new_object(py, "Unhidden", ()),
         Event::Paused(seconds) => new_object(py, "Paused", (seconds,)),
         Event::Equivocation(records) => new_object(py, "Equivocation", (id_text(py, &records.0.node_id()),)),
         Event::IdentityConflict => new_object(py, "IdentityConflict", ()),
@@ -213,7 +215,7 @@ pub(crate) fn member<'py>(py: Python<'py>, member: &Member) -> PyResult<Bound<'p
     let fields = fields.add((status_text(py, member.proven_status),))?;
     let tags = PyDict::new(py);
     member.tags.iter().try_for_each(|(name, value)| tags.set_item(name, value))?;
-    let fields = fields.add((new_object(py, "Tags", (tags,))?,))?;
+    let fields = fields.add((new_object(py, "Tags", (tags,))?, member.hidden))?;
     new_object(py, "Member", fields.cast_into::<PyTuple>()?)
 }
 

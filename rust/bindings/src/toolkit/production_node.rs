@@ -171,7 +171,7 @@ impl ProductionNode {
 
     #[getter]
     fn status<'py>(&self, py: Python<'py>) -> Bound<'py, PyString> {
-        let status = self.query(py, |engine| engine.status(&engine.id()));
+        let status = self.query(py, |engine| engine.row(&engine.id())).map(|row| row.status);
         status_text(py, status.unwrap_or(Status::Alive)) // the node's own row always exists
     }
 

@@ -59,7 +59,7 @@ pub struct EngineConfig {
     pub leave_timeout: f64,
     /// Time for which a member that has recovered from a failure must answer before the application sees it as alive.
     pub return_hold: f64,
-    /// Number of failures within about a minute above which a member is flapping, and is shown as unreachable until it has been stable.
+    /// Number of recent failures above which a member is flapping, and each further one lengthens its hold time, up to a minute.
     pub flaps_allowed: f64,
     /// Maximum number of members. A record takes about 500 bytes.
     pub max_members: usize,
@@ -120,7 +120,7 @@ impl EngineConfig {
             leave_acknowledgements: 8,
             leave_timeout: 5.0,
             return_hold: 3.0,
-            flaps_allowed: 1.0,
+            flaps_allowed: 2.0,
             max_members: 1 << 16,
             max_links: 1 << 16,
             packet_bytes: 1_200,

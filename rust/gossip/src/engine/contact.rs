@@ -23,6 +23,7 @@ pub(super) struct VerifiedNodeRecord {
     pub(super) program: Option<u64>,
     /// Hash of the member's region and zone, or zero if both are unknown.
     pub(super) zone: u64,
+    pub(super) is_hidden: bool,
     pub(super) ticket: Option<Box<AdmissionTicket>>,
     pub(super) tags: TagsField,
     pub(super) stream_ends: Option<StreamPositions>,
@@ -43,6 +44,7 @@ impl VerifiedNodeRecord {
             versions: handshake_info.map_or(EngineConfig::VERSIONS, |info| info.versions),
             program: handshake_info.and_then(|info| info.program),
             zone: record.metadata().zone_hash(),
+            is_hidden: handshake_info.is_some_and(|info| info.is_hidden),
             ticket: record.admission().map(|ticket| Box::new(*ticket)),
             tags: record.tags.clone(),
             stream_ends: record.stream_ends,

@@ -31,7 +31,12 @@ impl Engine {
     /// Validate and merge received records. Stop with an error at the first malformed record, for which the sender is at fault.
     pub(super) fn ingest(&mut self, records: &[u8]) -> Result<(), Error> {
         for part in record::split(records) {
-            self.handle_record(&part?)?;
+            let part = part?;
+            if part.kind == record::KIND_HOLD {
+                self.handle_hold_notice(part.body()); // only a member's own packet can carry a notice
+            } else {
+                self.handle_record(&part)?;
+            }
         }
         Ok(())
     }
@@ -176,6 +181,7 @@ impl Engine {
         }
         if subject == self.id {
             if self.is_valid_certificate(&certificate) {
+                self.accept_own_failure(&certificate);
                 self.refute_failure(incarnation)
             } else {
                 self.refute_unverified(incarnation)
@@ -307,6 +313,7 @@ impl Engine {
         let min_members = if self.is_other_protocol() { 1 } else { MIN_ASSUMED_MEMBERS };
         self.buffer.set_members(self.size().max(min_members));
         self.record_flap(Evidence::Proven, id, before, status);
+        self.flaps.set_announced(id, self.contacts.get(id).is_some_and(|contact| contact.is_hidden));
         if status == Status::Left && before.is_some_and(|before| before < Status::Dead) {
             self.watch_vacant_seed(id);
             self.record_holder_departure(id);

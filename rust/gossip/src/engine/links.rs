@@ -62,11 +62,17 @@ impl RealOrSimulatedLinks {
                     versions,
                     takes_links,
                     program,
+                    is_hidden: false,
                 }
             }
-            Self::Simulated(links) => {
-                KeyExchangeParams { epoch: links.epoch, exchange_key: [1; 32], versions, takes_links, program }
-            }
+            Self::Simulated(links) => KeyExchangeParams {
+                epoch: links.epoch,
+                exchange_key: [1; 32],
+                versions,
+                takes_links,
+                program,
+                is_hidden: false,
+            },
         }
     }
 

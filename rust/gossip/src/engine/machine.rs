@@ -31,6 +31,7 @@ use super::roll_call::RollCall;
 use super::round_trip::RttEstimator;
 use super::routes::Routes;
 use super::row_journal::RowJournal;
+use super::self_view::SelfView;
 use super::shared_map::MapReplication;
 use super::signature_checker::SignatureChecker;
 use super::subscription::Subscription;
@@ -93,6 +94,7 @@ pub struct Engine {
     pub(super) watched_addresses: BTreeSet<(SocketAddr, NodeId)>,
     pub(super) recent_losses: RecentLosses,
     pub(super) flaps: FlapDamping,
+    pub(super) self_view: SelfView,
     pub(super) buffer: BroadcastBuffer,
     /// Generator for choosing the receivers of messages. `rng` is for jitter and shuffling.
     pub(super) target_rng: Rng,
@@ -188,6 +190,7 @@ impl Engine {
             watched_addresses: BTreeSet::new(),
             recent_losses: RecentLosses::default(),
             flaps: FlapDamping::new(hasher),
+            self_view: SelfView::default(),
             buffer: BroadcastBuffer::new(config.buffer_capacity, hasher)?,
             target_rng: Rng::new(rng.bits()),
             gossip_schedule: GossipSchedule::default(),
@@ -323,6 +326,7 @@ impl Engine {
             Timer::SyncCheck => self.check_sync(),
             Timer::Leave => self.repeat_leave(),
             Timer::FlapHoldEnd(evidence, subject, returns) => self.end_flap_hold(evidence, subject, returns),
+            Timer::SelfView => self.check_self_view(),
             Timer::LoadReport => self.gossip_vitals(),
             Timer::AntiEntropy => self.sync_again(),
             Timer::Send(key) => self.run_log(key),
@@ -405,7 +409,8 @@ impl Engine {
             (incarnation, self.clock.unix_millis.max(self.own.contact.issued_at + 1))
         };
         let precedence = VersionedStatus::new(incarnation, status)?;
-        let handshake_info = self.links.handshake_info(&self.config);
+        let mut handshake_info = self.links.handshake_info(&self.config);
+        handshake_info.is_hidden = self.self_view.is_announced && status == Status::Alive;
         let ends = (status == Status::Left).then(|| self.stream_ends());
         let contact = self.identity.sign(precedence, issued_at, &handshake_info, &self.tags.published, ends)?;
         let refutes = precedence.incarnation() > self.incarnation();

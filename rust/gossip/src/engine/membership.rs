@@ -22,6 +22,8 @@ pub struct Member {
     pub proven_status: Status,
     /// Whether the member has stopped answering this node.
     pub suspected: bool,
+    /// Whether the member is shown as unreachable although it answers. For this node: whether the others show it as unreachable.
+    pub hidden: bool,
     /// Incarnation, which increases when the member refutes an accusation.
     pub incarnation: u64,
     /// Display name.
@@ -71,13 +73,21 @@ impl Engine {
     }
 
     /// Return the status of a member for the application: the proven status, or this node's own verdict if that is worse. A member that has
-    /// returned is shown as unreachable until it is stable.
+    /// returned is shown as unreachable until it is stable, and so is this node while the others hide it.
     pub fn status(&self, id: &NodeId) -> Option<Status> {
         Some(self.shown_status(id, self.precedence_of(id)?.status()).local)
     }
 
+    /// Return [`Self::status`], but for this node the status that it has declared. Rows reach other nodes, which would take a hidden node's
+    /// own row for a failure report.
+    pub(super) fn row_status(&self, id: &NodeId) -> Option<Status> {
+        if *id == self.id { self.precedence_of(id).map(VersionedStatus::status) } else { self.status(id) }
+    }
+
     /// Apply flap damping and this node's verdict to the status that the membership table has for a member.
     fn shown_status(&self, id: &NodeId, stored: Status) -> ShownStatus {
+        let is_hidden_self = self.self_view.is_hidden && *id == self.id;
+        let stored = if is_hidden_self { stored.max(Status::Unreachable) } else { stored };
         let proven = self.flaps.visible(Evidence::Proven, id, stored);
         let verdict = self.flaps.visible(Evidence::Local, id, self.verdicts.status(id));
         ShownStatus { local: proven.max(verdict), proven }
@@ -148,6 +158,7 @@ impl Engine {
             status: shown.local,
             proven_status: shown.proven,
             suspected: self.suspicions.is_own(id),
+            hidden: shown.local == Status::Unreachable && self.is_reachable(id),
             incarnation: entry.precedence.incarnation(),
             name: record.map(|record| record.name().to_owned()).unwrap_or_default(),
             address: record.and_then(|record| record.address().parse().ok()),
@@ -186,7 +197,8 @@ impl Engine {
     pub(super) fn report_view(&mut self) {
         let mut changed: Vec<_> = self.status_before.drain().collect();
         changed.sort_unstable_by_key(|(id, _)| *id);
-        for (id, _) in &changed {
+        let own = self.id;
+        for (id, _) in changed.iter().filter(|(id, _)| *id != own) {
             // This node's own verdicts change no record.
             self.update_streams(id);
             self.update_subscription(id);
@@ -198,7 +210,7 @@ impl Engine {
                 let after = self.precedence_of(&node).map(|stored| self.shown_status(&node, stored.status()));
                 let is_hidden =
                     [Evidence::Proven, Evidence::Local].iter().any(|evidence| self.flaps.is_hidden(*evidence, &node));
-                (before != after || after.is_some() && !is_hidden).then(|| MemberChange {
+                (before != after || after.is_some() && !is_hidden && node != own).then(|| MemberChange {
                     node,
                     before: before.map(|shown| shown.local),
                     after: after.map(|shown| shown.local),

@@ -82,6 +82,7 @@ mod roll_call;
 mod round_trip;
 mod routes;
 mod row_journal;
+mod self_view;
 mod shared_map;
 mod signature_checker;
 mod stream_bounds;

@@ -174,6 +174,10 @@ pub enum Event {
     },
     /// The suspected network partition is over: enough members are reachable again.
     PartitionEnded,
+    /// The other members show this node as unreachable, because they cannot reach it or it has only just returned.
+    Hidden,
+    /// The node is no longer hidden.
+    Unhidden,
     /// This process has stalled for this time, in seconds.
     Paused(f64),
     /// A member has signed two different records with the same incarnation and timestamp, so it is faulty or malicious.

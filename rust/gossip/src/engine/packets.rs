@@ -446,6 +446,9 @@ impl Engine {
             }
         }
         self.recheck_sender(&sender, needs_evidence);
+        if self.self_view.is_hidden {
+            self.hear_while_hidden(&sender);
+        }
         Ok(())
     }
 }

@@ -63,7 +63,7 @@ impl Engine {
     }
 
     /// Return the number of members that are alive and not suspected by this node, including this node.
-    fn reachable_count(&self) -> usize {
+    pub(super) fn reachable_count(&self) -> usize {
         self.size().saturating_sub(self.unreachable_count())
     }
 

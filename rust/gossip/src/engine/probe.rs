@@ -302,6 +302,7 @@ impl Engine {
     pub(super) fn ping_with_own_record(&mut self, target: &NodeId, nonce: u32, transport: Transport) {
         let mut records = Vec::new();
         self.write_evidence(target, &mut records);
+        self.write_hold_notice(target, &mut records);
         let message = Message::Ping(self.ping_payload(nonce, &records));
         self.send_as(target, &message, transport, true);
     }
@@ -314,6 +315,7 @@ impl Engine {
     pub(super) fn piggybacked_records(&mut self, target: &NodeId, used: usize) -> Vec<u8> {
         let mut records = Vec::new();
         self.write_evidence(target, &mut records);
+        self.write_hold_notice(target, &mut records);
         let room = self.record_space(used).saturating_sub(records.len());
         self.buffer.next_batch(room, |change| records.extend_from_slice(change));
         records
@@ -353,6 +355,7 @@ impl Engine {
     pub(super) fn handle_ack(&mut self, sender: &NodeId, ack: &Ping<'_>, transport: Transport) -> Result<(), Error> {
         self.ingest(ack.records)?;
         self.record_activity(sender, ack);
+        self.confirm_return();
         self.compare_roots(sender, ack.root);
         if self.probes.indirect_probes.get(&ack.nonce).is_some_and(|request| request.subject == *sender)
             && let Some(IndirectProbe { requester, nonce, .. }) = self.probes.indirect_probes.remove(&ack.nonce)

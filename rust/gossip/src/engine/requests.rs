@@ -14,7 +14,7 @@ use super::timers::{Alarm, Timer};
 use super::wire::{DataHeader, Message};
 use super::{Engine, Event};
 use crate::record::read_u64;
-use crate::{Error, NodeId, Status, Time};
+use crate::{Error, NodeId, Time};
 
 /// Size of the header of a request or reply, in bytes.
 const HEAD: usize = 9;
@@ -182,7 +182,7 @@ impl Engine {
         let failure_of = |request: &PendingRequest| {
             if self.contacts.get(&request.to).is_some_and(|contact| contact.epoch != request.epoch) {
                 Some(RequestFailure::Restarted)
-            } else if self.status(&request.to) != Some(Status::Alive) {
+            } else if !self.is_awaited(&request.to) {
                 Some(RequestFailure::Unreachable)
             } else {
                 (request.deadline <= self.clock.now).then_some(RequestFailure::Timeout)

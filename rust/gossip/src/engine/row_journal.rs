@@ -18,7 +18,7 @@ pub struct Row {
     pub id: NodeId,
     /// Incarnation of the member.
     pub incarnation: u64,
-    /// Status as this node sees it: see [`Engine::status`].
+    /// Status as this node sees it: see [`Engine::status`]. This node's own row is never hidden.
     pub status: Status,
     /// Time of the latest packet from the member, by the caller's clock. Zero stands for never.
     pub last_heartbeat: Time,
@@ -50,7 +50,7 @@ impl Engine {
     /// Return the row of one member.
     pub fn row(&self, id: &NodeId) -> Option<Row> {
         let entry = self.table.get(id)?;
-        let (incarnation, status) = (entry.precedence.incarnation(), self.status(id)?);
+        let (incarnation, status) = (entry.precedence.incarnation(), self.row_status(id)?);
         Some(Row { id: *id, incarnation, status, last_heartbeat: self.last_heartbeat_of(&entry) })
     }
 

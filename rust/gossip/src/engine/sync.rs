@@ -230,6 +230,7 @@ impl Engine {
         let mut chunks = self.encode_chunks(&self.entries_in_buckets(&buckets));
         let mut last = chunks.pop().unwrap_or_default();
         self.write_expected_size(&mut last);
+        self.write_hold_notice(sender, &mut last);
         for records in chunks {
             self.send_stream(sender, &Message::SyncReply { more: true, buckets, records: &records });
         }

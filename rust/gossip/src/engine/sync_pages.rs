@@ -44,6 +44,11 @@ impl Engine {
                 }
             }
         }
+        let before = records.len();
+        self.write_hold_notice(sender, &mut records);
+        if records.len() > room {
+            records.truncate(before); // a later page carries the notice
+        }
         self.send(sender, &Message::Page { from, next, records: &records });
     }
 }

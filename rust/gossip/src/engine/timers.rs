@@ -41,6 +41,8 @@ pub(super) enum Timer {
     Leave,
     /// End of flap damping for a recovered member: show it as alive, unless it has failed again.
     FlapHoldEnd(Evidence, NodeId, u64),
+    /// Check whether this node is still hidden.
+    SelfView,
     /// Gossip this node's load if it has changed significantly.
     LoadReport,
     /// Start another anti-entropy exchange, after one that has transferred many records.

@@ -101,7 +101,7 @@ impl Engine {
 
     /// Return a member's incarnation and status as the application sees them.
     pub fn shown_precedence(&self, id: &NodeId) -> Option<VersionedStatus> {
-        VersionedStatus::new(self.incarnation_of(id)?, self.status(id)?).ok()
+        VersionedStatus::new(self.incarnation_of(id)?, self.row_status(id)?).ok()
     }
 
     fn carry_out(&mut self, plan: MergePlan<'_>) -> Result<BTreeMap<NodeId, VersionedStatus>, Error> {

@@ -8,6 +8,7 @@ mod fault_broadcast;
 mod fault_stream;
 mod measure;
 mod network;
+pub mod owner_promises;
 pub mod promises;
 mod queue;
 mod recording;

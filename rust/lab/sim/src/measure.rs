@@ -193,7 +193,7 @@ impl Measure {
                 }
             }
             self.update_unreachable(at);
-        } else if self.healthy_ids.contains_key(&change.node) {
+        } else if self.healthy_ids.get(&change.node).is_some_and(|node| *node != observer) {
             let mut count = |name| *self.measures.entry(name).or_insert(0.0) += 1.0;
             let rose = |least| stands(change.after, least) && !stands(change.before, least);
             if rose(Status::Unreachable) {

@@ -3,7 +3,7 @@
 use std::io::IsTerminal;
 use std::process::ExitCode;
 
-use palaver_sim::{promises, stream_promises};
+use palaver_sim::{owner_promises, promises, stream_promises};
 
 fn main() -> ExitCode {
     let mut numbers = std::env::args().skip(1).map(|text| text.parse::<u64>());
@@ -15,7 +15,8 @@ fn main() -> ExitCode {
     let mut broken = 0_u64;
     for done in 0..count {
         let seed = first.saturating_add(done);
-        if let Err(what) = promises::check(seed, |_| {}).and_then(|()| stream_promises::check(seed)) {
+        let result = promises::check(seed, |_| {}).and_then(|()| stream_promises::check(seed));
+        if let Err(what) = result.and_then(|()| owner_promises::check(seed)) {
             broken += 1;
             println!("{what}");
         }

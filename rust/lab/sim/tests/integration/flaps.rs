@@ -92,9 +92,6 @@ fn a_recovered_member_that_fails_again_during_flap_damping_is_not_reported_alive
         assert_eq!(stage.statuses(), [Unreachable], "seed {seed}");
         stage.run(now + 16.0);
         assert!(stage.is_back(), "seed {seed}");
-        // After two absences within a minute, the return is delayed by a minute.
-        assert_eq!(stage.statuses(), [Unreachable], "seed {seed}");
-        stage.run(now + 90.0);
         assert_eq!(stage.statuses(), [Unreachable, Alive], "seed {seed}");
         assert_eq!(stage.empty, 0, "seed {seed}");
     }
@@ -130,13 +127,15 @@ fn a_member_that_has_left_while_unreachable_is_reported_alive_after_its_restart(
 
 #[test]
 fn downtime_does_not_reset_flap_damping() {
-    let mut stage = Stage::new(1);
+    let mut config = configuration(None, false);
+    config.flaps_allowed = 0.5; // the first failure then costs no more than `return_hold`, and the second about 13 s
+    let mut stage = Stage::of(config, 1);
     stage.away(130.0);
     let now = stage.until_back(130.0) + 4.0;
     stage.run(now);
     stage.away(now + 5.0);
     let now = stage.until_back(now + 5.0);
-    stage.run(now + 20.0);
+    stage.run(now + 10.0);
     assert_eq!(stage.statuses(), [Unreachable, Dead, Unreachable, Alive, Unreachable]);
 }
 

@@ -19,6 +19,7 @@ mod mutations;
 mod programs;
 mod promises;
 mod scenarios;
+mod self_view;
 mod shared_map;
 mod tags;
 mod time;

@@ -179,17 +179,17 @@ fn nodes_with_bad_connectivity_make_no_healthy_member_unreachable_at_other_nodes
 }
 
 #[test]
-fn flap_damping_temporarily_reports_a_recovered_member_as_unreachable_after_its_second_failure() {
+fn repeated_verdicts_hide_a_recovered_member_no_longer_than_the_first() {
     let mut world = settled(3, 1);
     let mut shown = Vec::new();
-    for _ in 0..2 {
+    for _ in 0..4 {
         (1..3).for_each(|node| world.block(node, 15.0));
-        run_for(&mut world, 22.0);
-        shown.push(statuses(&world, 0, 1));
+        for seconds in [16.0, 6.0] {
+            run_for(&mut world, seconds);
+            shown.push(statuses(&world, 0, 1));
+        }
     }
-    run_for(&mut world, 60.0);
-    shown.push(statuses(&world, 0, 1));
-    assert_eq!(shown, [(Alive, Alive), (Unreachable, Alive), (Alive, Alive)]);
+    assert_eq!(shown, [(Unreachable, Alive), (Alive, Alive)].repeat(4));
 }
 
 #[test]
