@@ -12,7 +12,7 @@ import { isolated } from "./isolated.js";
 /** @typedef {import("./console-api.js").Api} Api */
 
 /** @type {Record<string, string>} */
-const STATES = { alive: "alive", suspect: "suspect", unreachable: "unreachable", dead: "dead", left: "has left", banned: "banned" };
+const STATES = { alive: "alive", suspect: "suspect", unreachable: "unreachable", hidden: "hidden", dead: "dead", left: "has left", banned: "banned" };
 
 /** @type {Node | undefined} the node that serves the console */ let own;
 
@@ -23,7 +23,8 @@ export async function showNodes(api) {
   const nodes = new Map(page.about.map((/** @type {Node} */ node) => [node.id, { ...node, status: "alive" }]));
   const ownId = page.nodes?.[0]?.id ?? page.about[0].id;
   const { members } = page.nodes ? await api.get("cluster/members", { limit: 1000 }) : { members: [] };
-  for (const { nodeId, name, status, rttMs, self, region, zone } of members) {
+  for (const { nodeId, name, hidden, rttMs, self, region, zone, ...member } of members) {
+    const status = hidden ? "hidden" : member.status;
     nodes.set(nodeId, { id: nodeId, name, region, zone, ...nodes.get(nodeId), status, rttMs: self || !nodes.has(nodeId) ? null : rttMs });
   }
   const all = [...nodes.values()].map((node) => ({ ...node, isOwn: node.id === ownId }));
@@ -121,8 +122,8 @@ export function showHealthIssues(nodes) {
   /** Issues by message, so that an issue at several nodes is listed once.
    * @type {Map<string, {problem: string, remedy: string, since?: number, mayWait: boolean, at: string[]}>} */
   const found = new Map();
-  const hasUnreachable = nodes.some(({ status }) => status === "unreachable");
-  const runningNames = new Set(nodes.filter(({ status }) => status === "alive").map(({ name }) => name));
+  const hasUnreachable = nodes.some(({ status }) => status === "unreachable" || status === "hidden");
+  const runningNames = new Set(nodes.filter(({ status }) => status === "alive" || status === "hidden").map(({ name }) => name));
   for (const node of nodes) {
     if (node.status === "dead" && runningNames.has(node.name)) continue; // a new machine has replaced the node
     for (const { kind, message, since, mayWait = false } of issuesOf(node)) {
@@ -151,6 +152,10 @@ export function showHealthIssues(nodes) {
 function issuesOf({ name, id, status, version, attention = [] }) {
   const command = `palaver force-leave ${name || id}`;
   if (status === "unreachable") return [{ kind: "members", message: `unreachable: start it again, or declare it dead (${command})` }];
+  if (status === "hidden") {
+    const message = "hidden after a failure: it counts as unreachable until it is stable. If this lasts for over a minute, check its network and its log";
+    return [{ kind: "members", message }, ...attention.filter(({ kind }) => kind !== "members")];
+  }
   if (status === "dead") return [{ kind: "members", message: "dead: start it again or replace it. A dead node stays listed for some hours", mayWait: true }];
   if (status === "alive" && version === undefined) return [{ kind: "silent", message: "does not answer: look at its log, and whether its machine keeps up" }];
   return attention;

@@ -258,8 +258,8 @@ groups:
         for: 10m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.instance }} cannot reach {{ $value }} members"
-          runbook: "`palaver members` names these members. Start them again, or remove them permanently with `palaver force-leave`."
+          summary: "{{ $labels.instance }} lists {{ $value }} members as unreachable"
+          runbook: "`palaver members` names these members. Start them again, or remove them permanently with `palaver force-leave`. A hidden member runs, but keeps failing: check its network and its log."
 
       - alert: PalaverLinksMissing
         expr: palaver_links_open < on (job, instance, worker) palaver_cluster_members{status="alive"} - 1

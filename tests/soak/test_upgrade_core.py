@@ -17,7 +17,7 @@ from harness.networks.host_network import HostNetwork, needs_hosts
 from harness.releases import core_member
 from harness.releases.earlier_release import chosen_release, earlier_python
 from harness.suite.waiting import TIMEOUT_SECONDS, wait_until
-from palaver.core import AsyncCluster, BroadcastReceived, KeyManager, MessageReceived
+from palaver.core import AsyncCluster, BroadcastReceived, Hidden, Joined, KeyManager, MessageReceived
 from unit.core.conftest import CLUSTER, Make, Node, cluster_of
 from unit.core.conftest import node as node
 
@@ -123,6 +123,33 @@ def test_gossip_broadcast_sent_before_joining_reaches_a_seed_of_an_earlier_relea
     origin.driver.broadcast(b"early")
     assert origin.driver.leave(TIMEOUT_SECONDS)
     origin.await_(lambda: old.evaluate("received") == [b"early"])
+
+
+def test_member_of_an_earlier_release_passes_on_the_record_of_a_hidden_member(
+    node: Make, earlier: StartEarlier
+) -> None:
+    witness = node(settings={"flaps_allowed": 0.01})
+    _, member = cluster_of(witness, node())
+    old = earlier(witness)
+    old.await_agreement(witness, member)
+    refused = old.evaluate("driver.counters()['refused']")
+    for _ in range(2):
+        member.driver.close()
+        witness.await_(
+            lambda id=member.driver.node_id: not witness.driver.member(id).hidden and not is_alive(witness, id)
+        )
+        member = node(member.keys).start(witness)
+        member.await_(lambda member=member: member.events(Hidden))
+    old.await_agreement(witness, member)
+    newcomer = node()
+    newcomer.driver.start("127.0.0.1:0", seeds=[old.evaluate("driver.address")])
+    newcomer.await_(lambda: newcomer.events(Joined))
+    assert newcomer.driver.member(member.driver.node_id).hidden
+    assert old.evaluate("driver.counters()['refused']") == refused
+
+
+def is_alive(observer: Node, node_id: str) -> bool:
+    return observer.driver.status(node_id) == "alive"
 
 
 def test_direct_messages_and_large_broadcasts_pass_between_releases(node: Make, earlier: StartEarlier) -> None:

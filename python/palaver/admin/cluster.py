@@ -92,7 +92,8 @@ class ClusterApi:
         if not self._cluster.dismiss_voter(name):
             return await self._cluster.force_leave(self._find_member(name).node_id)
         # Gossip may have forgotten the voter, and a rebuilt machine may have taken its name.
-        missing = [member for member in self._cluster.members() if member.name == name and member.status != "alive"]
+        namesakes = [member for member in self._cluster.members() if member.name == name and not member.self]
+        missing = [member for member in namesakes if member.status != "alive"]
         result = ForceLeaveView("", "dead")
         for member in _without_predecessors(missing):
             result = await self._cluster.force_leave(member.node_id)

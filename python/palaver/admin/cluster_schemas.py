@@ -43,6 +43,8 @@ class ClusterView(Result):
     """Name of the voter that decides about leases. Omitted if this node knows none, or if the cluster needs none."""
     cluster_id: str = ""
     """Random id that the cluster got at its founding. Omitted before, and for workers that form a cluster by themselves."""
+    hidden: list[str] = []
+    """Members that answer again, but stay in `unreachable` until they are stable, and this node while the others list it so."""
 
 
 class MemberView(Result):
@@ -72,6 +74,9 @@ class MemberView(Result):
     """Whether new rooms and calls avoid the member because of its load."""
     vote: Literal["", "voter", "leader"] = ""
     """Role of the member in the majority. Omitted unless the member votes for its machine, and has a link with this node."""
+    hidden: bool = False
+    """Whether the member answers again, but keeps the status "unreachable" until it is stable. For the answering node itself:
+    whether the others list it as unreachable."""
 
 
 class MemberPage(Result):
@@ -96,6 +101,8 @@ class ReachabilityView(Result):
     seeds: Literal["none", "asking", "silent", "joined"]
     findings: list[str]
     """Summary of the other fields for operators, one sentence per finding."""
+    hidden: list[str] = []
+    """Members that answer again, but stay in `unreachable` until they are stable, and this node while the others list it so."""
 
 
 class DiagnosticReportView(Result):
@@ -117,7 +124,7 @@ class LeaveView(Result):
 class ForceLeaveView(Result):
     node_id: str
     status: MemberStatus
-    """Status of the member after the operation. A member that still responds remains "alive"."""
+    """Status of the member after the operation. A member that still responds keeps its status."""
     lost_vote: bool = False
     """Whether the answering node lacked a majority, and has removed the member's machine from the voters."""
 

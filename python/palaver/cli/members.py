@@ -8,7 +8,14 @@ from palaver.cli.local_node import AdminToken, LocalNodeClient, Url, find_node
 from palaver.cli.options import Every, Json, StateDir, Verbose, Watch
 from palaver.cli.view import TableView, show_or_watch
 
-COLOURS = {"alive": "green", "unreachable": "red", "dead": "red dim", "left": "dim", "banned": "magenta"}
+COLOURS = {
+    "alive": "green",
+    "hidden": "yellow",
+    "unreachable": "red",
+    "dead": "red dim",
+    "left": "dim",
+    "banned": "magenta",
+}
 HEADINGS = (
     "name",
     "status",
@@ -41,8 +48,9 @@ def members(
     """Show the members of the cluster.
 
     The list is the view of one running node. The status "alive?" means that only this node misses answers of the member.
-    "limited by" is the resource that the load refers to. New rooms and calls avoid a node that is "full". "vote" marks
-    the members that count for the majority, and their leader.
+    A "hidden" member is back after a failure, and counts as unreachable until it is stable. "limited by" is the resource
+    that the load refers to. New rooms and calls avoid a node that is "full". "vote" marks the members that count for the
+    majority, and their leader.
 
     \b
     Examples:
@@ -83,10 +91,12 @@ def _row(member: Mapping[str, Any]) -> tuple[str, ...]:
     status = member["status"]
     if status == "alive" and member["suspected"]:
         status = "alive?"  # only the queried node misses answers of this member
+    elif member.get("hidden"):
+        status = "hidden"
     if member["draining"]:
         status += ", draining"
     silence, rtt, rooms = member.get("heardS"), member.get("rttMs"), member.get("rooms")
-    is_alive = member["status"] == "alive"  # the figures of any other member are outdated
+    is_alive = member["status"] == "alive" or member.get("hidden")  # the figures of any other member are outdated
     return (
         (member["name"] or "-") + (" (this)" if member["self"] else ""),
         status,

@@ -16,7 +16,7 @@ def reachability(
 ) -> None:
     """Show which members a running node can reach.
 
-    The exit code is 1 if a member is unreachable, or if the node is alone although it has seeds.
+    The exit code is 1 if a member is unreachable or hidden, or if the node is alone although it has seeds.
 
     Example: palaver reachability
     """
@@ -28,9 +28,9 @@ def reachability(
         names = {entry["nodeId"]: entry["name"] for entry in node.members()}
         for finding in report["findings"]:
             print_text(finding)
-        for kind in ("suspected", "unreachable", "dead"):
-            for member in report[kind]:
-                print_text(f"  {kind:<12} {names.get(member) or '-'}  {member}")
+        kinds = {id: kind for kind in ("suspected", "unreachable", "hidden", "dead") for id in report.get(kind, ())}
+        for member, kind in kinds.items():
+            print_text(f"  {kind:<12} {names.get(member) or '-'}  {member}")
     alone = report["members"] == 1 and report["seeds"] in ("asking", "silent")
-    if report["unreachable"] or report["suspected"] or report["partitionSuspected"] or alone:
+    if alone or any(map(report.get, ("unreachable", "hidden", "suspected", "partitionSuspected"))):
         raise typer.Exit(EXIT_FAILED)

@@ -65,6 +65,7 @@ class GossipClusterAdmin:
         reachability = self._member.reachability()
         if reachability is None:
             return ReachabilityView(0, [], [], [], False, "none", [self._explain_absence()])
+        hidden = [member.node_id for member in self._member.members() if member.hidden]
         return ReachabilityView(
             members=reachability.members,
             suspected=list(reachability.suspected),
@@ -72,7 +73,8 @@ class GossipClusterAdmin:
             dead=list(reachability.dead),
             partition_suspected=reachability.partition_suspected,
             seeds=reachability.seeds,  # type: ignore[arg-type]  # always one of the schema's four literals
-            findings=list(_findings(reachability)),
+            findings=list(_findings(reachability, hidden, self._member.node_id)),
+            hidden=hidden,
         )
 
     def diagnostics(self) -> DiagnosticsView:
@@ -140,15 +142,22 @@ class GossipClusterAdmin:
         return "member" if self._member.why_alone() is None else "alone"
 
 
-def _findings(reachability: cluster_events.Reachability) -> Iterable[str]:
+def _findings(reachability: cluster_events.Reachability, hidden: list[str], own_id: str) -> Iterable[str]:
+    if own_id in hidden:
+        yield "the other members list this node as unreachable: they get no answers, or wait until it is stable"
     if reachability.members == 1:
         yield "this node is alone"
         if reachability.seeds in ("asking", "silent"):
             yield "no seed has answered; the node keeps trying"
         return
-    if not (reachability.unreachable or reachability.dead or reachability.suspected):
+    if not (reachability.unreachable or reachability.dead or reachability.suspected or hidden):
         yield f"all {reachability.members} members can be reached"
-    for status, ids in (("out of reach", reachability.unreachable), ("dead", reachability.dead)):
+    by_status = {
+        "out of reach": {*reachability.unreachable} - {*hidden},
+        "back after a failure, but hidden until stable": {*hidden} - {own_id},
+        "dead": {*reachability.dead},
+    }
+    for status, ids in by_status.items():
         if ids:
             yield f"{len(ids)} {'member is' if len(ids) == 1 else 'members are'} {status}"
     if reachability.suspected:
@@ -250,6 +259,7 @@ def _cluster_view(
         members=reachability.members,
         suspected=reachability.suspected,
         unreachable=reachability.unreachable,
+        hidden=reachability.hidden,
         dead=reachability.dead,
         partition_suspected=reachability.partition_suspected,
         admission=keeper.kind,
@@ -313,4 +323,5 @@ def member_view(member: cluster_events.Member, own_id: str, now: float) -> Membe
         heard_s=None if not last_heartbeat or member.node_id == own_id else round(max(0.0, now - last_heartbeat), 3),
         rtt_ms=None if member.rtt is None else round(member.rtt * 1e3, 3),
         self=member.node_id == own_id,
+        hidden=member.hidden,
     )

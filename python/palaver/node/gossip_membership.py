@@ -253,8 +253,9 @@ class GossipMembership(ClusterMember):
 
     def _is_living(self, member: events.Member) -> bool:
         """Return whether a member runs. Gossip takes seconds to notice a death, in which another node may get the address."""
-        needs_link = member.takes_links and member.node_id != self.node_id
-        return member.status == "alive" and (not needs_link or self.has_link(member.node_id))
+        if member.node_id == self.node_id:
+            return True
+        return member.status == "alive" and (not member.takes_links or self.has_link(member.node_id))
 
     def _has_other_machine(self, members: Iterable[events.Member]) -> bool:
         machine = self.name.rpartition("-")[0] if self._worker else None

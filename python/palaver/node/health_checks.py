@@ -246,9 +246,8 @@ def check_cluster(node: NodeParts) -> Iterator[HealthIssue]:
             "or accept expired ones"
         )
         yield HealthIssue("clock", summary, advice)
-    others = [
-        member for member in cluster.members() if member.node_id != cluster.node_id and member.node_id not in conflicts
-    ]
+    members = [member for member in cluster.members() if member.node_id not in conflicts]
+    others = [member for member in members if member.node_id != cluster.node_id]
     alive = [member for member in others if member.status == "alive"]
     for other in alive:
         if other.name == cluster.name:
@@ -257,11 +256,7 @@ def check_cluster(node: NodeParts) -> Iterator[HealthIssue]:
             )
             summary = f"another member has the same name, {cluster.name}"
             yield HealthIssue("name", summary, advice, subject=other.node_id, may_wait=True)
-    if unreachable := [member for member in others if member.status == "unreachable"]:
-        advice = f"restart {_names(unreachable)}, or repair the network"
-        if not any(member.suspected for member in unreachable):  # other members cannot reach these nodes either
-            advice += "; to remove a node permanently, use palaver force-leave"
-        yield HealthIssue("members", "some members of the cluster are unreachable", advice)
+    yield from _check_unreachable([member for member in members if member.status == "unreachable"], cluster.node_id)
     refused = rooms.router.roster.refused if rooms.has_started else ()
     outdated = [member for member in alive if member.node_id in refused or not may_link(member)]
     yield from map(_release_issue, outdated)
@@ -273,6 +268,23 @@ def check_cluster(node: NodeParts) -> Iterator[HealthIssue]:
                 "rooms are unreachable"
             )
             yield HealthIssue("links", "there is no link to some members of the cluster", advice)
+
+
+def _check_unreachable(unreachable: list[Member], own_id: str) -> Iterator[HealthIssue]:
+    """Yield at most one issue, so that its duration continues while a flapping member comes and goes."""
+    if any(member.node_id == own_id for member in unreachable):
+        advice = (
+            "repair its network, or stop what restarts or stalls it; it returns within a minute of its last failure"
+        )
+        yield HealthIssue("members", "the other members list this node as unreachable", advice)
+    elif silent := [member for member in unreachable if not member.hidden]:
+        advice = f"restart {_names(silent)}, or repair the network"
+        if not any(member.suspected for member in silent):  # other members cannot reach these nodes either
+            advice += "; to remove a node permanently, use palaver force-leave"
+        yield HealthIssue("members", "some members of the cluster are unreachable", advice)
+    elif unreachable:
+        advice = f"repair the network of {_names(unreachable)}, or look in the logs for restarts and stalls"
+        yield HealthIssue("members", "some members of the cluster answer, but are hidden after failures", advice)
 
 
 def _release_issue(member: Member) -> HealthIssue:

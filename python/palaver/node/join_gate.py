@@ -86,7 +86,7 @@ class JoinGate:
             return True
         if self._is_web_worker:  # the number of workers is unknown
             return len({*machines_of(self._cluster).values()}) >= max(2, expected)
-        living = sum(member.status == "alive" for member in self._cluster.members())
+        living = sum(member.status == "alive" or member.hidden for member in self._cluster.members())
         return living > workers * max(1, expected - 1)
 
     async def wait_for_end_of_twin(self) -> None:

@@ -304,6 +304,14 @@ def cluster_metrics(member: ClusterMember) -> list[Metric]:
             sum(known.suspected for known in members),
             "Number of members that only this node gets no answers from.",
         ),
+        "hidden": (
+            sum(known.hidden for known in members if known.node_id != member.node_id),
+            "Number of other members that answer again, but count as unreachable until they are stable.",
+        ),
+        "is_hidden": (
+            float(any(known.hidden for known in members if known.node_id == member.node_id)),
+            "Whether the other members list this node as unreachable.",
+        ),
         "is_member": (float(member.is_member), "Whether this node is a member of its cluster."),
         "alone": (
             float(is_alone),

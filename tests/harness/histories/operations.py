@@ -46,7 +46,7 @@ LAYOUTS: Final = [
     for machines in (3, 2, 5)
 ]
 FLAP_HOLD_SECONDS: Final = 70
-"""Longest hold of a member that was lost twice (60 s, in rust/gossip/src/engine/flap.rs), plus time for gossip of its return."""
+"""Longest hold of a member that keeps failing (60 s, in rust/gossip/src/engine/flap.rs), plus time for gossip of its return."""
 FAULT_SECONDS: Final = MAX_HOLD_SECONDS + 4
 """Duration of a fault, in which an unrenewed lease expires, and a second majority would grant the lease again."""
 RESTORE_SECONDS: Final = 20.0

@@ -1,8 +1,8 @@
 """Membership of twenty nodes on separate hosts, under a partition and packet loss.
 
 The hosts are network namespaces on a bridge, so that each fault holds for UDP and for TCP. The cluster is started once, and each
-test fails hosts of its own: a member that went twice within a minute is kept out of views for up to a minute more (flap
-damping). HOSTS=… takes more of them or fewer. Killed, stopped and restarted processes: test_cluster_processes.py.
+test fails hosts of its own: a member that keeps failing is hidden for up to a minute (flap damping).
+HOSTS=… takes more of them or fewer. Killed, stopped and restarted processes: test_cluster_processes.py.
 """
 
 import os

@@ -33,8 +33,8 @@ def probes_of(node: ClusterNode) -> float:
 
 @pytest.fixture(scope="module")
 def whole(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ProcessCluster]:
-    """Eight nodes for several tests, each of which fails nodes of its own: a member that went twice within a minute is kept out
-    of views for up to a minute more (flap damping)."""
+    """Eight nodes for several tests, each of which fails nodes of its own: a member that keeps failing is hidden for up to a
+    minute (flap damping)."""
     with process_cluster(tmp_path_factory.mktemp("eight"), "abcdefgh") as cluster:
         # Views are ahead of the events that tell of them.
         for node in cluster.alive:
@@ -122,6 +122,9 @@ def test_node_stalled_for_five_seconds_is_not_declared_dead_and_suspects_no_heal
         assert not {"unreachable", "dead"}.intersection(since.observed_statuses(victim, node))
         assert node.running.logged("a member is unreachable")[-1]["memberName"] == "f"
     assert_no_false_failures(since, others)
+    poll_until(
+        lambda: [event["kind"] for event in victim.events() if "hidden" in event["kind"]] == ["hidden", "unhidden"]
+    )
     assert [node.view()["incarnation"] for node in others] == incarnations, "nobody had to refute anything"
 
 

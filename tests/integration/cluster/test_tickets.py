@@ -359,7 +359,7 @@ async def test_node_returns_without_a_restart_once_its_clock_is_corrected(site: 
     clock.shift(0)
     site.expect_healthy()
     stall()
-    # Flap damping hides a member for a minute after its second failure.
+    # Flap damping hides a member for up to a minute after repeated failures.
     poll_until(lambda: {*site.nodes["a"].statuses().values()} == {"alive"}, seconds=60 + 60 * TIMEOUT_FACTOR)
     site.expect_healthy()
     async with running_call(site) as call:

@@ -1,6 +1,6 @@
 """What a simulated cluster survives: each trouble ends with one view of all who run, and nobody healthy was given up.
 
-A member that went more than once is damped: it counts as out of reach until it has been quiet for a minute.
+A member that keeps failing is damped: it counts as out of reach until it has been stable for up to a minute.
 """
 
 from typing import Any

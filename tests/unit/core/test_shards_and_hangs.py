@@ -3,11 +3,21 @@
 import asyncio
 import socket
 import threading
+from pathlib import Path
 
 import pytest
 
 from harness.suite.waiting import TIMEOUT_SECONDS, poll_until, wait_until
-from palaver.core import AsyncCluster, Blocked, BlockingCluster, MessageReceived, Stopped, StoppedError, Unblocked
+from palaver.core import (
+    AsyncCluster,
+    Blocked,
+    BlockingCluster,
+    Hidden,
+    MessageReceived,
+    Stopped,
+    StoppedError,
+    Unblocked,
+)
 from palaver.core.blocking_cluster import REQUEST_THREADS
 
 from .conftest import CLUSTER
@@ -122,3 +132,36 @@ async def test_member_that_has_not_joined_owns_no_keys() -> None:
             change = asyncio.ensure_future(anext(member.shards(KEYS), None))
             await member.flush()
         assert await change is None
+
+
+@pytest.mark.default_timeouts
+@pytest.mark.parametrize("tags", [None, {"role": "worker"}])
+async def test_member_that_restarts_after_a_crash_is_hidden_and_owns_only_keys_that_nobody_else_would(
+    tmp_path: Path, tags: dict[str, str] | None
+) -> None:
+    hold = {"return_hold": 600.0}
+    options = OPTIONS | {"settings": SETTINGS | hold}
+    async with AsyncCluster(
+        cluster=CLUSTER, settings={"probe_interval": 0.2, "probe_timeout_min": 0.5} | hold
+    ) as other:
+        member = AsyncCluster(seeds=[other.address], state_dir=tmp_path, tags=tags, on_request=echo, **options)
+        async with member:
+            member.driver.close()
+        await wait_until(lambda: other.driver.status(member.node_id) != "alive")
+        async with member:
+            while await anext(member) != Hidden():
+                pass
+            for cluster in (member, other):
+                listed = cluster.driver.member(member.node_id)
+                assert listed and (listed.status, listed.hidden) == ("unreachable", True)
+            assert await other.request(member.node_id, b"ping", timeout=TIMEOUT_SECONDS) == b"ping"
+            owner, idle = (member, other) if tags else (other, member)
+            change = asyncio.ensure_future(anext(idle.shards(KEYS, tags=tags), None))
+            assert await anext(owner.shards(KEYS, tags=tags)) == (KEYS, NOTHING)
+            await idle.flush()
+            assert not change.done()
+            change.cancel()
+
+
+async def echo(origin: str, payload: bytes) -> bytes:
+    return payload

@@ -224,17 +224,24 @@ async def _check_unjoined_seeds(
 def check_reachability(
     reachability: dict[str, Any], nats: str = "", names: Mapping[str, str] = MappingProxyType({})
 ) -> Iterator[Finding]:
-    """Report unreachable members. `nats` contains the NATS servers, if the cluster uses them instead of gossip.
+    """Report unreachable and hidden members. `nats` contains the NATS servers, if the cluster uses them instead of gossip.
 
     `names` contains the names of members by node id.
     """
-    missed = [*reachability["unreachable"], *reachability["suspected"]]
+    hidden = reachability.get("hidden", ())
+    missed = [node for node in (*reachability["unreachable"], *reachability["suspected"]) if node not in hidden]
     if is_alone(reachability) or missed or reachability["partitionSuspected"]:
         advice = "these nodes run or are replaced, and that the firewall allows cluster.port, UDP and TCP"
         if nats:
             advice = f"{nats} runs, and that all nodes run and reach it"
         nodes = ", ".join(sorted(names.get(node, node) for node in (*missed, *reachability.get("dead", ()))))
         yield Finding(f"{'; '.join(reachability['findings'])}: see that {advice}{f' ({nodes})' if nodes else ''}")
+    elif hidden:
+        nodes = ", ".join(sorted(names.get(node, node) for node in hidden))
+        yield warning(
+            f"{'; '.join(reachability['findings'])}: if this lasts for over a minute, repair the network, or look in the "
+            f"logs for restarts and stalls ({nodes})"
+        )
 
 
 def check_links(names: Iterable[str]) -> Iterator[Finding]:

@@ -68,6 +68,10 @@ def log_entries(event: events.Event) -> Iterator[LogEntry]:  # noqa: PLR0912
             yield logging.WARNING, "partitionSuspected", message, fields
         case events.PartitionEnded():
             yield logging.INFO, "partitionEnded", "the partition has ended", {}
+        case events.Hidden():
+            yield logging.INFO, "hidden", "the other members show this node as unreachable", {}
+        case events.Unhidden():
+            yield logging.INFO, "unhidden", "this node is no longer hidden", {}
         case events.Paused(seconds=seconds):
             yield logging.WARNING, "paused", "the process has stalled", {"seconds": round(seconds, 3)}
         case events.Blocked(seconds=seconds):

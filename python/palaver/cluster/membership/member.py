@@ -231,7 +231,7 @@ class ClusterMember:
         return None if member is None else self._with_link_status(member)
 
     def _forgotten(self, node: str) -> events.Member:
-        return replace(self.unheard[node], status="dead", proven_status="dead")
+        return replace(self.unheard[node], status="dead", proven_status="dead", hidden=False)
 
     def rejoin_if_forgotten(self, member: events.Member) -> None:
         """Join through a member that gossip has forgotten. The seeds may have forgotten that member, too."""
@@ -250,11 +250,12 @@ class ClusterMember:
         if reachability is None:
             return None
         members = self.members()
+        others = [member for member in members if member.node_id != self.node_id]
         return replace(
             reachability,
             members=sum(member.status in ("alive", "unreachable") for member in members),
             suspected=tuple(member.node_id for member in members if member.status == "alive" and member.suspected),
-            unreachable=tuple(member.node_id for member in members if member.status == "unreachable"),
+            unreachable=tuple(member.node_id for member in others if member.status == "unreachable"),
             dead=tuple(member.node_id for member in members if member.status == "dead"),
         )
 
@@ -273,10 +274,10 @@ class ClusterMember:
         node = member.node_id
         if node in self.unheard and self.has_link(node) and member.proven_status not in ("left", "banned"):
             known = member if member.address else self.unheard[node]
-            return replace(known, status="alive", proven_status="alive", suspected=False)
+            return replace(known, status="alive", proven_status="alive", suspected=False, hidden=False)
         is_lost = member.proven_status == "alive" and member.suspected and not self.has_link(member.node_id)
         status = "unreachable" if is_lost else member.proven_status
-        return member if status == member.status else replace(member, status=status)
+        return member if status == member.status else replace(member, status=status, hidden=False)
 
     def _query_driver[T](self, query: Callable[[], T], default: T) -> T:
         """Return the result of a call to the native driver, or `default` if this node is not a member."""
@@ -397,7 +398,9 @@ class ClusterMember:
             case events.Suspected(node_id=node_id, suspect=True):
                 self.tracker.record_suspicion(node_id)
             case events.ViewChanged(changes=changes):
-                for change in changes:
+                # `Hidden` and `Unhidden` report the changes of this node.
+                event = events.ViewChanged(tuple(change for change in changes if change.node_id != self.node_id))
+                for change in event.changes:
                     if (member := self.member(change.node_id)) is not None:
                         member_names.set_name(change.node_id, member.name)
                     if change.after == "unreachable" and change.before != "unreachable":
