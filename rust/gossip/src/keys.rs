@@ -96,6 +96,17 @@ impl KeyManager {
             .any(|public_key| verify(&SignedMessage { data, signature, public_key }))
     }
 
+    /// Return whether `signature` is valid for any trusted key. The time grows with the number of these keys.
+    #[must_use]
+    pub fn verify_trusted(&self, data: &[u8], signature: &[u8]) -> bool {
+        signature.try_into().is_ok_and(|signature| self.trusted.values().any(|key| key.verify(data, signature)))
+    }
+
+    /// Return whether any key has been trusted, and not revoked.
+    pub fn has_trusted_keys(&self) -> bool {
+        !self.trusted.is_empty()
+    }
+
     /// Return whether a signature is valid. Faster than [`Self::verify_many`] for a trusted key that signs often.
     #[must_use]
     pub fn verify_one(&self, claim: &UnverifiedSignature<'_>) -> bool {

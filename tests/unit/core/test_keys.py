@@ -48,6 +48,33 @@ def test_signatures_of_the_old_key_stay_valid_after_a_rotation() -> None:
     assert manager.verify_signature(b"x", manager.sign(b"x"))
 
 
+def test_signature_of_a_trusted_peer_verifies_with_trusted_until_its_key_is_revoked() -> None:
+    judge, peer, stranger = KeyManager(), KeyManager(), KeyManager()
+    for trusted in (KeyManager(), peer, KeyManager()):
+        judge.trust(trusted.public_key)
+
+    def accepts(signer: KeyManager) -> list[bool]:
+        keys = (None, signer.public_key)
+        return [judge.verify_signature(b"x", signer.sign(b"x"), key, trusted=True) for key in keys]
+
+    assert accepts(judge) == accepts(peer) == [True, True]
+    assert accepts(stranger) == [False, False]
+    assert not judge.verify_signature(b"y", peer.sign(b"x"), trusted=True)
+    judge.revoke(peer.public_key)
+    assert accepts(peer) == [False, False]
+
+
+@pytest.mark.filterwarnings("error")
+def test_trust_never_makes_a_peers_signature_pass_as_the_own_one() -> None:
+    judge, peer = KeyManager(), KeyManager()
+    assert not judge.verify_signature(b"x", peer.sign(b"x"))
+    judge.trust(peer.public_key)
+    assert judge.verify_signature(b"x", judge.sign(b"x"))
+    assert not judge.verify_signature(b"x", peer.sign(b"x"), trusted=False)
+    with pytest.warns(RuntimeWarning, match="only the own key: pass trusted=True"):
+        assert not judge.verify_signature(b"x", peer.sign(b"x"))
+
+
 def test_key_manager_never_trusts_a_revoked_key_again() -> None:
     judge, key = KeyManager(), KeyManager().public_key
     assert judge.trust(key) and judge.is_trusted(key)

@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use palaver_gossip as gossip;
 use palaver_gossip::UnverifiedSignature;
+use pyo3::exceptions::PyRuntimeWarning;
 use pyo3::prelude::*;
 use pyo3::types::PyString;
 
-use crate::arguments::{BorrowedBytesArgument, BytesArgument};
+use crate::arguments::{BorrowedBytesArgument, BytesArgument, optional_boolean};
 use crate::convert::{random, wrong_type};
 use crate::error::CoreResult;
 use crate::listed::ListArgument;
@@ -64,19 +65,28 @@ impl KeyManager {
         py.detach(|| keys.sign(&data))
     }
 
-    #[pyo3(signature = (data, signature, public_key = None))]
+    #[pyo3(signature = (data, signature, public_key = None, *, trusted = None))]
     fn verify_signature(
         &self,
         py: Python<'_>,
         data: BytesArgument,
         signature: BytesArgument,
         public_key: Option<BytesArgument>,
-    ) -> bool {
-        let keys = self.keys(py);
-        py.detach(|| match public_key {
-            None => keys.verify_own(&data, &signature),
-            Some(key) => keys.verify_one(&UnverifiedSignature { data: &data, signature: &signature, public_key: &key }),
-        })
+        #[pyo3(from_py_with = optional_boolean)] trusted: Option<bool>,
+    ) -> PyResult<bool> {
+        let (keys, needs_trust) = (self.keys(py), trusted == Some(true));
+        let is_valid = py.detach(|| match &public_key {
+            None => keys.verify_own(&data, &signature) || (needs_trust && keys.verify_trusted(&data, &signature)),
+            Some(key) if needs_trust && keys.is_trusted(key) != Ok(true) => false,
+            Some(key) => keys.verify_one(&UnverifiedSignature { data: &data, signature: &signature, public_key: key }),
+        });
+        if !is_valid && public_key.is_none() && trusted.is_none() && keys.has_trusted_keys() {
+            let text =
+                c"verify_signature has checked only the own key: pass trusted=True to accept the trusted keys, too, \
+                         or trusted=False to accept only the own one";
+            PyErr::warn(py, &py.get_type::<PyRuntimeWarning>(), text, 1)?;
+        }
+        Ok(is_valid)
     }
 
     fn verify_batch(&self, py: Python<'_>, items: ListArgument<SignatureArgument>) -> Vec<bool> {
