@@ -1,5 +1,7 @@
 """The native MembershipTable against the naive model, and the laws of its merge seen from Python."""
 
+from contextlib import suppress
+
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -116,3 +118,28 @@ def test_a_failed_merge_leaves_the_membership_table_unchanged(incoming: dict) ->
         table.merge(incoming, now=NOW)
     except ValueError:
         assert table.members == {"self": (0, "alive", 0.0)}
+
+
+EDITS = [
+    lambda members: members.__setitem__("self", None),
+    lambda members: members.update(other=None),
+    lambda members: (members.popitem(), members.setdefault("other", None)),
+    lambda members: members.clear(),
+]
+
+
+@given(st.lists(st.tuples(steps, times, st.sampled_from(["skip", "read", "hold", *EDITS]))))
+def test_members_is_a_current_dict_of_the_callers_own_whatever_happens_to_earlier_ones(script: list[tuple]) -> None:
+    table, held = MembershipTable("self"), []
+    for (verb, *given_), now, use in script:
+        with suppress(ArgumentError):
+            getattr(table, verb)(*given_, now=now)
+        if use == "skip":
+            continue
+        assert type(table.members) is dict
+        assert list(table.members.items()) == list(table.snapshot().items())
+        assert all(members == snapshot for members, snapshot in held)
+        if use == "hold":
+            held.append((table.members, table.snapshot()))
+        elif use != "read":
+            use(table.members)

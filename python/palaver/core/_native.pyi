@@ -172,7 +172,10 @@ class MembershipTable:
     self_node_id: Final[str]
     @property
     def members(self) -> Members:
-        """All members, the own node first: a new dict each time, ``{id: (incarnation, status, last_heartbeat)}``."""
+        """All members, the own node first: a dict of the caller's own, ``{id: (incarnation, status, last_heartbeat)}``.
+
+        The table keeps the latest dict, and updates only the changed rows if the program has neither changed nor kept that dict.
+        """
     def snapshot(self) -> Members:
         """Return all members as ``{id: (incarnation, status, last_heartbeat)}``, for ``merge`` on another node."""
     def get(self, node_id: str | bytes) -> Row | None:
@@ -328,7 +331,7 @@ class MessageCache:
     therefore cannot choose ids that collide.
 
     ``capacity`` ranges from 1 to 2**26. Choose the messages per second times the seconds in which duplicates may
-    arrive. All memory is allocated at the start: 39 to 78 bytes per id of ``capacity``. Raise ArgumentError for other values, and
+    arrive. All memory is allocated at the start: 44 to 55 bytes per id of ``capacity``. Raise ArgumentError for other values, and
     CapacityError if the system lacks the memory.
 
     Track a message only after authenticating its sender. Otherwise strangers could claim ids before their owners use them.
@@ -535,8 +538,14 @@ class KeyManager:
         """Return the 32-byte seed. Whoever has the seed can act as this node."""
     def sign(self, data: bytes) -> bytes:
         """Return the 64-byte signature of ``data``, which is deterministic."""
-    def verify_signature(self, data: bytes, signature: bytes, public_key: bytes | None = None) -> bool:
+    def verify_signature(
+        self, data: bytes, signature: bytes, public_key: bytes | None = None, *, trusted: bool | None = None
+    ) -> bool:
         """Return whether ``signature`` of ``data`` was made with ``public_key`` (default: the own key).
+
+        ``trusted=True`` accepts the own key and all trusted ones, and no other ``public_key``. Without ``public_key``, it tries
+        each of these keys. If a check with neither argument fails although keys are trusted, emit a RuntimeWarning;
+        ``trusted=False`` says that only the own key is meant.
 
         Malformed signatures and malformed or revoked keys are invalid. After a hundred signatures of a trusted key,
         a table of 30 KiB is computed, which takes a millisecond and makes each further verification a third faster.
@@ -557,8 +566,8 @@ class KeyManager:
     def trust(self, public_key: bytes) -> bool:
         """Trust a key, up to a total of 65,536. Return False for a revoked key, because revocation is permanent.
 
-        Trust is for the caller's own admission checks; ``verify_signature`` checks only for revocation. Raise ArgumentError for a
-        malformed key, and CapacityError.
+        ``verify_signature`` with ``trusted=True`` accepts the key's signatures. Raise ArgumentError for a malformed key, and
+        CapacityError.
         """
     def revoke(self, public_key: bytes) -> None:
         """Reject all signatures of a key from now on, even if it is the own one. Raise as ``trust`` does."""
@@ -908,6 +917,12 @@ class ClusterDriver:
         """Return the events of ``drain(hold=True)``, with runs in place of the broadcasts."""
     def _take_woken_readers(self) -> list[int]:
         """Return the ids of the topic readers that were idle and have got an event since the last call."""
+    def _peers(self, tags: Mapping[str, str] | None, /) -> list[Member]:
+        """Return the result of ``AsyncCluster.peers``."""
+    def _select_ids(self, tags: Mapping[str, str] | None, worst_status: Status) -> list[str]:
+        """Return the sorted ids of the members that have all of ``tags`` and at most this status, including this node."""
+    def _own_keys[Key: str | bytes](self, keys: Sequence[Key], node_ids: Sequence[str]) -> list[Key]:
+        """Return the keys that ``rendezvous`` gives to this node, among nodes of equal weight."""
     def release(self) -> None:
         """Free the room of the oldest event that ``drain`` has held."""
     def beat(self) -> None:
@@ -1382,6 +1397,7 @@ __all__ += [
     "SocketStream",
     "TlsHandshake",
     "TlsServerConfig",
+    "TopicReader",
     "TurnServer",
     "broadcast_event",
     "first_bad_sdp_line",

@@ -25,7 +25,6 @@ from palaver.core._native import (
     MapReplica,
     NodeMetadata,
     TopicReader,
-    rendezvous,
     sign_ticket,
 )
 from palaver.core.credentials import IDENTITY_FILE, NO_EXPIRY, derive_authority, load_or_create_keys
@@ -316,15 +315,11 @@ class AsyncCluster:
         return self._driver.members()
 
     def peers(self, *, tags: Mapping[str, str] | None = None) -> list[Member]:
-        """Return the other members that are alive and have all of `tags`, sorted by id."""
-        return [member for member in self._select(tags, "alive") if member.node_id != self._node_id]
+        """Return the other members that are alive and have all of `tags`, sorted by id.
 
-    def _select(self, tags: Mapping[str, str] | None, *statuses: str) -> list[Member]:
-        tags = tags or {}
-        if not isinstance(tags, Mapping) or not all(isinstance(text, str) for text in (*tags, *tags.values())):
-            raise TypeError(f"`tags` must map strings to strings, not {tags!r}")
-        wanted = tags.items()
-        return [member for member in self.members() if member.status in statuses and wanted <= member.tags.items()]
+        Their `last_heartbeat` and `rtt` can be 0.1 seconds older than those of `members`.
+        """
+        return self._driver._peers(tags)
 
     def set_tags(self, tags: Mapping[str, str]) -> None:
         """Replace the tags of this member. Raise ArgumentError if they exceed 16 KiB."""
@@ -341,17 +336,16 @@ class AsyncCluster:
         """
         if isinstance(keys, str | bytes):
             raise TypeError("`keys` must be a collection of keys: put a single key into a list")
-        keys, owned, weights = list(keys), frozenset[Key](), dict[str, int]()
+        keys, owned, owners = list(keys), frozenset[Key](), list[str]()
         while True:
             await self._slice.share()
-            previous, weights, recheck = weights, {}, None
+            previous, owners, recheck = owners, [], None
             if (self.has_joined or not self._seeds) and not self._is_leaving:
                 with suppress(StoppedError):
-                    if not (owners := self._select(tags, "alive")) and tags:
+                    if not (owners := self._driver._select_ids(tags, "alive")) and tags:
                         owners, recheck = self._hidden_owners(tags), HIDDEN_OWNERS_SECONDS
-                    weights = {member.node_id: 1 for member in owners}
-            if weights != previous:
-                before, owned = owned, frozenset(key for key in keys if self._node_id in rendezvous(key, weights))
+            if owners != previous:
+                before, owned = owned, frozenset(self._driver._own_keys(keys, owners))
                 if owned != before:
                     yield owned - before, before - owned
             elif self._is_leaving:
@@ -363,10 +357,12 @@ class AsyncCluster:
                     async with asyncio.timeout(recheck):
                         await self._view_changed.wait()
 
-    def _hidden_owners(self, tags: Mapping[str, str]) -> list[Member]:
-        """Return the members with `tags` if all of them are hidden in a working cluster, so that their keys have owners."""
-        members = self._select(tags, "unreachable")
-        return members if all(member.hidden for member in members) and self.peers() else []
+    def _hidden_owners(self, tags: Mapping[str, str]) -> list[str]:
+        """Return the ids of the members with `tags` if all are hidden in a working cluster, so that their keys have owners."""
+        known = map(self._driver.member, self._driver._select_ids(tags, "unreachable"))
+        members = [member for member in known if member and member.status == "unreachable"]
+        is_hidden = all(member.hidden for member in members)
+        return [member.node_id for member in members] if is_hidden and self.peers() else []
 
     async def shared_map(self, timeout: float | None = 10.0, *, accept_partial: bool = False) -> SharedMap:  # noqa: ASYNC109 - the error names the cause
         """Return the cluster's map. The first call of each start makes this member replicate the map, and waits for a copy.
@@ -468,7 +464,7 @@ class AsyncCluster:
             except ArgumentError as error:  # the member has gone meanwhile, or its release has no requests
                 return RequestError("unreachable", str(error))
 
-        ids = [member.node_id for member in self._select(tags, "alive", "suspect", "unreachable")]
+        ids = self._driver._select_ids(tags, "unreachable")
         return dict(zip(ids, await asyncio.gather(*map(ask, ids)), strict=True))
 
     async def flush(self, timeout: float | None = 5.0) -> list[str]:  # noqa: ASYNC109 - a timeout is no error here

@@ -129,6 +129,8 @@ class BlockingCluster:
 
     def _started_thread(self) -> _MemberThread:
         """Return the member's thread after the join. Start the member if this process has none."""
+        if (thread := self._thread) is not None and thread.has_entered and thread.process is _process:
+            return thread  # the lock of the future `entered` costs more than most calls
         if (thread := self._current_thread()) is None:
             with _process.lock:
                 if (thread := self._current_thread()) is None:
@@ -173,7 +175,7 @@ class BlockingCluster:
 
     def peers(self, *, tags: Mapping[str, str] | None = None) -> list[Member]:
         """Return the other members that are alive and have all of `tags`, sorted by id."""
-        return self._started_cluster().peers(tags=tags)
+        return self._started_thread().cluster._driver._peers(tags)
 
     def set_tags(self, tags: Mapping[str, str]) -> None:
         """Replace the tags of this member. Raise ArgumentError if they exceed 16 KiB."""
@@ -212,13 +214,19 @@ class BlockingCluster:
         """Send up to 64 KiB to all other members, or to their subscribers of `topic`, and wait for room first if necessary."""
         thread = self._started_thread()
         if isinstance(payload, bytes):
-            with suppress(CapacityError, StoppedError):  # a change of threads costs far more than a small broadcast
-                return thread.cluster.driver.broadcast(payload, urgent=urgent, topic=topic)
+            try:  # a change of threads costs far more than a small broadcast, and so does `suppress`
+                return thread.cluster._driver.broadcast(payload, urgent=urgent, topic=topic)
+            except CapacityError, StoppedError:
+                pass
         return thread.call(thread.cluster.broadcast(payload, urgent=urgent, topic=topic))
 
     def send(self, node_id: str, payload: Payload) -> None:
         """Send up to 64 KiB to one member, which may be this one, and wait for room first if necessary."""
-        self._started_thread().call(self._cluster.send(node_id, payload))
+        thread = self._started_thread()
+        if isinstance(payload, bytes) and node_id != thread.cluster._node_id:
+            with suppress(CapacityError, StoppedError):  # the detour through the event loop would triple the time
+                return thread.cluster._driver.send(node_id, payload)
+        return thread.call(thread.cluster.send(node_id, payload))
 
     def request(self, node_id: str, payload: Payload, *, timeout: float | None = 5.0) -> bytes:
         """Return the reply of a member's `on_request` to up to 64 KiB. Raise TimeoutError or RequestError."""
@@ -244,6 +252,7 @@ class _MemberThread(threading.Thread):
         self.process = _process
         self.entered: Future[None] = Future()
         """Outcome of entering the cluster."""
+        self.has_entered = False
         self.has_failed = False
         self.shared_map: SharedMap | None = None
         self.departure: Future[bool] | None = None
@@ -355,6 +364,7 @@ class _MemberThread(threading.Thread):
         except Exception as error:
             self._fail(error)
             return
+        self.has_entered = True
         self.entered.set_result(None)
         try:
             async for event in self.cluster:

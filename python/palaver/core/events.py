@@ -4,7 +4,7 @@ The native core creates them by name, with the fields in the order of this modul
 ``case ViewChanged(changes=changes)``. Node ids are strings, times are in seconds.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import ItemsView, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Literal
 
@@ -348,6 +348,15 @@ class Tags(Mapping[str, str]):
 
     def __getitem__(self, name: str) -> str:
         return self._pairs[name]
+
+    def __contains__(self, name: object) -> bool:
+        return name in self._pairs
+
+    def get[T](self, key: str, default: T = None) -> str | T:  # type: ignore[assignment]
+        return self._pairs.get(key, default)
+
+    def items(self) -> ItemsView[str, str]:
+        return self._pairs.items()
 
     def __iter__(self) -> Iterator[str]:
         return iter(self._pairs)

@@ -5,15 +5,15 @@ use std::collections::hash_map::RandomState;
 use std::hash::BuildHasher;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use palaver_gossip::{Error, IdHashBuilder, MemberEntry, NodeId, Status, Time, VersionedStatus};
+use palaver_gossip::{Error, IdHashBuilder, MemberEntry, Status, Time};
 use pyo3::exceptions::{PyOSError, PyOverflowError, PyTypeError};
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
 use pyo3::sync::critical_section::with_critical_section;
-use pyo3::types::{PyByteArray, PyDict, PyInt, PyList, PyString, PyTuple};
+use pyo3::types::{PyByteArray, PyDict, PyInt, PyString};
 
 use crate::error::{CoreException, CoreResult};
-use crate::names::{NodeIdWithName, id_text};
+use crate::names::id_text;
 
 pub(crate) struct IncarnationArgument(pub(crate) u64);
 
@@ -124,45 +124,6 @@ pub(crate) fn wall_clock(given: Option<NumberArgument>) -> CoreResult<f64> {
         Some(given) => Ok(seconds(given)?.seconds()),
         None => Ok(SystemTime::now().duration_since(UNIX_EPOCH).map_or(0.0, |since| since.as_secs_f64())),
     }
-}
-
-/// Convert a Python tuple or list `(incarnation, status, last_heartbeat)` to the entry of the member `id`.
-fn entry(id: NodeId, row: &Bound<'_, PyAny>) -> CoreResult<MemberEntry> {
-    const FORM: &str = "a member is (incarnation, status, last_heartbeat)";
-    let (incarnation, status, last_heartbeat) =
-        if let Some(row) = row.cast::<PyTuple>().ok().filter(|row| row.len() == 3) {
-            (row.get_item(0)?, row.get_item(1)?, row.get_item(2)?)
-        } else if let Some(row) = row.cast::<PyList>().ok().filter(|row| row.len() == 3) {
-            (row.get_item(0)?, row.get_item(1)?, row.get_item(2)?)
-        } else {
-            return Err(wrong_type(FORM, row).into());
-        };
-    let IncarnationArgument(incarnation) = incarnation.extract()?;
-    let StatusArgument(status) = status.extract()?;
-    let last_heartbeat =
-        last_heartbeat.extract().map_err(|_| wrong_type("a last_heartbeat is a float", &last_heartbeat))?;
-    let precedence = VersionedStatus::new(incarnation, status)?;
-    Ok(MemberEntry { id, precedence, last_heartbeat: seconds(last_heartbeat)? })
-}
-
-/// Convert a Python dict of members to table entries. Also return the ids that are hashes of long names, so the caller can store the names.
-pub(crate) fn entries<'a>(members: &'a DictItems<'_>) -> CoreResult<(Vec<MemberEntry>, Vec<NodeIdWithName<'a>>)> {
-    let (mut entries, mut names) = (Vec::with_capacity(members.0.len()), Vec::new());
-    for (id, row) in &members.0 {
-        let named: NodeIdWithName<'a> = id.extract()?;
-        entries.push(entry(named.id, row)?);
-        if named.name.is_some() {
-            names.push(named);
-        }
-    }
-    Ok((entries, names))
-}
-
-/// Convert a Python dict of members to table entries, and store the long names among the ids.
-pub(crate) fn kept_entries(py: Python<'_>, members: &DictItems<'_>) -> CoreResult<Vec<MemberEntry>> {
-    let (entries, names) = entries(members)?;
-    names.iter().try_for_each(|id| id.keep(py))?;
-    Ok(entries)
 }
 
 /// Items of a dict, copied before they are converted, because extracting a number can run Python code that changes the dict.

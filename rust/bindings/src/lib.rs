@@ -22,9 +22,11 @@ mod listed;
 mod lock;
 #[cfg(feature = "media")]
 mod media;
+mod members_argument;
 mod names;
 mod payload;
 mod pickling;
+mod reused_dict;
 #[cfg(not(feature = "standalone"))]
 mod signaling;
 #[cfg(not(feature = "standalone"))]

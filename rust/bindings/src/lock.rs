@@ -1,5 +1,6 @@
-//! Mutex that makes the Python classes thread-safe, with and without the GIL, and a wait that signals interrupt.
+//! Mutex and cell that make the Python classes thread-safe, and a wait that signals interrupt.
 
+use std::cell::RefCell;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -16,6 +17,25 @@ pub(crate) fn wait_until(py: Python<'_>, is_done: impl Fn() -> bool + Sync) -> P
         py.check_signals()?;
     }
     Ok(())
+}
+
+/// Value that the GIL protects, for calls to which a mutex would add a quarter of their time.
+#[derive(Default)]
+pub(crate) struct GilCell<T>(RefCell<T>);
+
+// SAFETY: each access needs a `Python` token, and a library for the stable ABI loads only into an interpreter with a GIL.
+unsafe impl<T: Send> Sync for GilCell<T> {}
+
+impl<T> GilCell<T> {
+    pub(crate) fn new(value: T) -> Self {
+        Self(RefCell::new(value))
+    }
+
+    /// Run an `action` that neither runs Python code nor releases the GIL.
+    #[inline(always)]
+    pub(crate) fn with<R>(&self, _py: Python<'_>, action: impl FnOnce(&mut T) -> R) -> R {
+        action(&mut self.0.borrow_mut())
+    }
 }
 
 /// Value that only one thread can access at a time. The lock must never be held while Python code runs.

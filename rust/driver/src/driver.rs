@@ -43,6 +43,8 @@ pub(crate) struct SharedDriverState {
     /// Whether the node has left although a member had not acknowledged a message.
     pub(crate) has_left_unflushed: AtomicBool,
     pub(crate) heartbeats: AtomicU64,
+    /// [`Engine::members_version`], or `u64::MAX` after the thread has ended.
+    pub(crate) members_version: AtomicU64,
     pub(crate) counters: Mutex<DriverCounters>,
     pub(crate) map: OnceLock<MapHandle>,
 }
@@ -174,6 +176,7 @@ impl Driver {
             subscribers: Mutex::new(Subscribers::new(settings.queue)),
             has_left_unflushed: AtomicBool::new(false),
             heartbeats: AtomicU64::new(0),
+            members_version: AtomicU64::new(0),
             counters: Mutex::default(),
             map: OnceLock::new(),
         });
@@ -186,6 +189,7 @@ impl Driver {
             if result.is_err() {
                 let reason = "the node's thread panicked: see the standard error".to_owned();
                 state.close();
+                state.members_version.store(u64::MAX, Relaxed);
                 state.events.push(DriverEvent::Stopped { acknowledged: 0, reason });
             }
         };
@@ -412,10 +416,15 @@ impl Driver {
         self.call(|reactor| query(&reactor.engine))
     }
 
+    /// Return a number that changes with [`Engine::members_version`], before the events of the change are queued, and at the node's end.
+    pub fn members_version(&self) -> u64 {
+        self.shared.members_version.load(Relaxed)
+    }
+
     /// Return a summary of which members can be reached.
     pub fn reachability(&self) -> Result<Reachability, NodeStopped> {
         self.call(|reactor| {
-            let members = reactor.engine.members();
+            let members = reactor.engine.members_where(|_, status| status <= Status::Dead);
             let ids = |is: &dyn Fn(&Member) -> bool| {
                 members.iter().filter(|member| is(member)).map(|member| member.id).collect()
             };

@@ -120,6 +120,7 @@ impl Reactor {
         let (acknowledged, reason) =
             self.run_until_ended().unwrap_or_else(|error| (0, format!("system error: {error}")));
         self.shared.close();
+        self.shared.members_version.store(u64::MAX, Relaxed);
         if let Some(disk) = self.disk.take() {
             disk.save(self.engine.snapshot()); // written when the disk is dropped
         }
@@ -290,6 +291,7 @@ impl Reactor {
     fn handle(&mut self, input: Input<'_>) -> Result<(), Error> {
         let mut output = std::mem::take(&mut self.output);
         let result = self.engine.handle(input, moment(), &mut output);
+        self.shared.members_version.store(self.engine.members_version(), Relaxed);
         self.process_output(&mut output);
         self.output = output;
         result

@@ -3,8 +3,13 @@
 use std::fmt;
 use std::hash::{BuildHasher, Hasher};
 use std::str::FromStr;
+use std::sync::LazyLock;
+
+use blake3::hazmat::{ContextKey, HasherExt, hash_derive_key_context};
 
 use crate::Error;
+
+const LONG_NAME_CONTEXT: &str = "palaver 2026-12-01 node id of a long name";
 
 /// Id of a node: the start of the BLAKE3 hash of its public key, or a short name padded with zeros.
 ///
@@ -37,8 +42,9 @@ impl NodeId {
         if !(1..=Self::MAX_TEXT).contains(&text.chars().count()) || text.chars().any(char::is_control) {
             return Err(Error::NodeId);
         }
-        let hash = blake3::derive_key("palaver 2026-12-01 node id of a long name", text.as_bytes());
-        Ok(Self(*hash.first_chunk().expect("32 is more than 16")))
+        static CONTEXT: LazyLock<ContextKey> = LazyLock::new(|| hash_derive_key_context(LONG_NAME_CONTEXT));
+        let hash = blake3::Hasher::new_from_context_key(&CONTEXT).update(text.as_bytes()).finalize();
+        Ok(Self(*hash.as_bytes().first_chunk().expect("32 is more than 16")))
     }
 
     /// Return the id as bytes.
@@ -77,19 +83,35 @@ pub(crate) fn hash128(bytes: &[u8]) -> [u8; 16] {
 
 const HEX: &[u8; 16] = b"0123456789abcdef";
 
-/// Value of each lower-case hex digit, and 0xFF for every other byte.
-const UNHEX: [u8; 256] = {
-    let mut table = [0xFF; 256];
-    let mut digit = 0;
-    while digit < 16 {
-        table[HEX[digit] as usize] = digit as u8;
-        digit += 1;
+/// Whether each byte may occur in a short name.
+const IN_NAME: [bool; 256] = {
+    let (mut table, mut byte) = ([false; 256], 0);
+    while byte < 128_u8 {
+        table[byte as usize] = byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b':' | b'-');
+        byte += 1;
     }
     table
 };
 
 fn in_name(byte: u8) -> bool {
-    byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b':' | b'-')
+    IN_NAME[usize::from(byte)]
+}
+
+/// Parse lower-case hex digits. The loops have no branches and no tables, so that they become vector instructions.
+#[inline]
+fn parse_hex(text: &[u8; 32]) -> Option<[u8; 16]> {
+    let (mut values, mut invalid) = ([0; 32], 0);
+    for (value, byte) in values.iter_mut().zip(text) {
+        let (digit, letter) = (byte.wrapping_sub(b'0'), byte.wrapping_sub(b'a'));
+        invalid |= u8::from(digit > 9) & u8::from(letter > 5);
+        *value = digit.min(letter.wrapping_add(10));
+    }
+    let pairs = values.as_chunks().0;
+    let bytes = std::array::from_fn(|at| {
+        let pair = u16::from_le_bytes(pairs[at]);
+        (pair << 4 | pair >> 8) as u8
+    });
+    (invalid == 0).then_some(bytes)
 }
 
 impl FromStr for NodeId {
@@ -98,16 +120,10 @@ impl FromStr for NodeId {
     #[inline]
     fn from_str(text: &str) -> Result<Self, Error> {
         let text = text.as_bytes();
-        let mut id = [0; 16];
-        if text.len() == 32 {
-            let mut seen = 0;
-            for (byte, pair) in id.iter_mut().zip(text.as_chunks::<2>().0) {
-                let (high, low) = (UNHEX[usize::from(pair[0])], UNHEX[usize::from(pair[1])]);
-                seen |= high | low;
-                *byte = high << 4 | (low & 15);
-            }
-            if seen < 16 { Ok(Self(id)) } else { Err(Error::NodeId) }
+        if let Ok(digits) = text.try_into() {
+            parse_hex(digits).map(Self).ok_or(Error::NodeId)
         } else if (1..=Self::MAX_NAME).contains(&text.len()) && text.iter().copied().all(in_name) {
+            let mut id = [0; 16];
             id[..text.len()].copy_from_slice(text);
             Ok(Self(id))
         } else {
@@ -119,6 +135,7 @@ impl FromStr for NodeId {
 impl TryFrom<&[u8]> for NodeId {
     type Error = Error;
 
+    #[inline]
     fn try_from(bytes: &[u8]) -> Result<Self, Error> {
         bytes.try_into().map(Self).map_err(|_| Error::NodeIdLength(bytes.len()))
     }
@@ -149,6 +166,7 @@ impl IdHashBuilder {
     }
 
     /// Return the hash of 16 bytes.
+    #[inline]
     pub fn hash(&self, bytes: &[u8; 16]) -> u64 {
         let both = u128::from_le_bytes(*bytes);
         fold((both as u64) ^ self.seed, ((both >> 64) as u64) ^ MULTIPLIER)
@@ -176,6 +194,7 @@ impl BuildHasher for IdHashBuilder {
 pub struct IdHasher(u64);
 
 impl Hasher for IdHasher {
+    #[inline]
     fn write(&mut self, bytes: &[u8]) {
         for chunk in bytes.chunks(8) {
             let mut word = [0; 8];
@@ -205,6 +224,16 @@ mod tests {
     }
 
     #[test]
+    fn exactly_the_lower_case_hex_digits_parse_at_every_position() {
+        for (byte, at) in (0..=u8::MAX).flat_map(|byte| (0..32).map(move |at| (byte, at))) {
+            let mut text = [b'0'; 32];
+            text[at] = byte;
+            let value = HEX.iter().position(|digit| *digit == byte);
+            assert_eq!(parse_hex(&text), value.map(|value| ((value as u128) << (4 * (31 - at))).to_be_bytes()));
+        }
+    }
+
+    #[test]
     fn the_hex_form_of_a_short_node_name_parses_to_the_same_node_id() {
         let hex: NodeId = "61000000000000000000000000000000".parse().unwrap();
         assert_eq!(hex, "a".parse().unwrap());
@@ -215,6 +244,7 @@ mod tests {
     fn the_node_id_of_a_long_name_collides_with_no_id_of_a_public_key_or_other_name() {
         let id = NodeId::of_long_name("signaling-node-eu-west-1").unwrap();
         assert_eq!(id.to_string().len(), 32);
+        assert_eq!(id.as_bytes()[..], blake3::derive_key(LONG_NAME_CONTEXT, b"signaling-node-eu-west-1")[..16]);
         assert_ne!(id, NodeId::of_long_name("signaling-node-eu-west-2").unwrap());
         let key = *b"a text of 32 bytes, like any key";
         assert_ne!(NodeId::of_long_name(str::from_utf8(&key).unwrap()), Ok(NodeId::of_public_key(&key)));

@@ -44,6 +44,13 @@ pub struct UnverifiedRecords {
 #[derive(Debug)]
 pub struct VerifiedRecords(UnverifiedRecords);
 
+impl VerifiedRecords {
+    /// Return the members whose entries a merge of these records can change, also by a mere heartbeat.
+    pub fn ids(&self) -> Vec<NodeId> {
+        self.0.entries.iter().map(|entry| entry.id).collect()
+    }
+}
+
 impl UnverifiedRecords {
     /// Verify all signatures in one batch. This needs no access to the table, which others can use in the meantime.
     pub fn verify(self) -> Result<VerifiedRecords, Error> {

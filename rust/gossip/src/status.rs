@@ -49,6 +49,7 @@ impl Status {
 impl FromStr for Status {
     type Err = Error;
 
+    #[inline]
     fn from_str(word: &str) -> Result<Self, Error> {
         Self::ALL.into_iter().find(|status| status.as_str() == word).ok_or(Error::Status)
     }

@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack
 from pathlib import Path
+from types import MappingProxyType
 from typing import Any
 
 import pytest
@@ -101,6 +102,29 @@ async def test_async_cluster_joins_on_entering_its_context_and_filters_peers_by_
     assert await cache.leave()
     while [peer.name for peer in member.peers(tags={"role": "cache"})] != ["web"]:
         await anext(member)
+
+
+async def test_peers_are_as_current_as_members_whatever_happens_to_earlier_results(join: Join) -> None:
+    member = await join()
+    assert member.peers() == []
+    other = await join(member, tags={"role": "0"})
+    for number in range(1, 4):
+        member.peers().clear()
+        assert [peer.node_id for peer in member.peers(tags=MappingProxyType({"role": str(number - 1)}))] == [
+            other.node_id
+        ]
+        other.set_tags({"role": str(number)})
+        while member.driver.member(other.node_id).tags != {"role": str(number)}:
+            member.peers()  # keeps the copy young, so that only the change can end its use
+            await asyncio.sleep(0)
+        assert [peer.tags for peer in member.peers()] == [{"role": str(number)}]
+    assert await other.leave()
+    while member.driver.status(other.node_id) != "left":
+        await anext(member)
+    assert member.peers() == []
+    assert await member.leave()
+    with pytest.raises(StoppedError):
+        member.peers()
 
 
 async def test_async_cluster_stops_waiting_at_the_join_timeout_and_keeps_asking_its_seeds(silent_seed: str) -> None:

@@ -1,6 +1,11 @@
+import tracemalloc
+from collections import namedtuple
+from enum import StrEnum
+from uuid import uuid4
+
 import pytest
 
-from palaver.core import ArgumentError, CapacityError, CoreError, MembershipTable
+from palaver.core import ArgumentError, Beat, CapacityError, CoreError, KeyManager, MembershipTable
 from palaver.errors import PalaverError
 
 
@@ -13,6 +18,35 @@ def test_membership_update_with_only_a_node_id_counts_as_a_heartbeat(table: Memb
     assert table.update("a", now=2.0)
     assert not table.update("a", now=7.0)
     assert table.get("a") == (0, "alive", 7.0)
+
+
+def test_lookup_in_members_after_an_update_copies_no_other_row(table: MembershipTable) -> None:
+    ids = [str(uuid4()) for _ in range(2_000)]
+    table.merge(dict.fromkeys(ids, (1, "alive", 0.0)))
+    assert len(table.members) == 2_001
+    tracemalloc.start()
+    try:
+        table.update(ids[7], status="suspect")
+        assert table.members[ids[7]] == (1, "suspect", 0.0)
+        assert tracemalloc.get_traced_memory()[1] < 20_000  # a copy of the dict alone takes 50 kB
+    finally:
+        tracemalloc.stop()
+
+
+def test_members_shows_the_heartbeat_of_a_load_report(table: MembershipTable) -> None:
+    keys = KeyManager()
+    for seq in (1, 2):
+        table.merge_bytes(Beat(keys, 1, seq).encode(), now=seq)
+        assert table.members[keys.node_id] == (1, "alive", seq)
+
+
+def test_merge_accepts_subclasses_of_the_built_in_types(table: MembershipTable) -> None:
+    words = StrEnum("Words", {"DEAD": "dead", "SHORT": "a", "LONG": "a name with spaces"})
+    row = namedtuple("Row", "incarnation status heard")(1, words.DEAD, 0)
+    expected = dict.fromkeys(("first", "a", "a name with spaces"), (1, "dead", 0.0))
+    assert table.merge({"first": (1, "dead", 0.0), words.SHORT: row, words.LONG: row}) == expected
+    assert {type(node_id) for node_id in table.members} == {str}
+    assert table.merge(expected) == {}
 
 
 def test_membership_table_accepts_lists_as_rows_and_bytes_as_node_ids(table: MembershipTable) -> None:

@@ -199,11 +199,13 @@ def test_membership_is_a_current_sorted_copy_whatever_happens_to_earlier_copies(
         seen |= rows.keys()
         assert msgspec.json.decode(msgspec.json.encode(ada.membership)) == json.loads(json.dumps(rows))
         assert list(ada.membership.items()) == list(rows.items())
+        assert list(ada.membership.members.items()) == list(rows.items())
         assert all(view == copied for view, copied in held)
         if (choice := rng.random()) < 0.1:
             rng.choice(edits)(ada.membership)
+            edits[step % len(edits)](ada.membership.members)
         elif choice < 0.2:
-            held = [*held[-2:], (ada.membership, rows)]
+            held = [*held[-2:], (ada.membership, rows), (ada.membership.members, rows)]
         elif choice < 0.3:
             held = []
     assert seen > ada.membership.keys()

@@ -1,43 +1,36 @@
 //! Python class for the cache that detects duplicate gossip messages by id.
 
-use std::cell::RefCell;
-
 use palaver_gossip::{Error, MessageCache as Hashes, MessageId};
 use pyo3::prelude::*;
-use pyo3::sync::critical_section::with_critical_section;
 use pyo3::types::{PyBytes, PyString};
 
 use crate::arguments::BytesArgument;
 use crate::convert::{BytesOrText, count_or, hasher, random};
 use crate::error::CoreResult;
 use crate::listed::ListArgument;
+use crate::lock::GilCell;
 
 /// Cache of message ids for duplicate detection.
 #[pyclass(frozen, module = "palaver.core")]
 pub(crate) struct MessageCache {
-    /// Stored hashes, which only `with` may access. A mutex would add a quarter to the time of a lookup.
-    hashes: RefCell<Hashes>,
+    hashes: GilCell<Hashes>,
     /// Secret random factor for each four bytes of an id.
     key: [u128; 32],
 }
 
-// SAFETY: `with` uses the cell only under the GIL, or in a critical section if there is none, and no action calls Python or detaches.
-unsafe impl Sync for MessageCache {}
-
 impl MessageCache {
-    fn with<R>(slf: &Bound<'_, Self>, action: impl FnOnce(&mut Hashes) -> R) -> R {
-        with_critical_section(slf, || action(&mut slf.get().hashes.borrow_mut()))
-    }
-
     /// Run `action` with the hash of an id. The usual types skip the general conversion, which would add an eighth to a lookup.
     #[inline(always)]
-    fn with_id(slf: &Bound<Self>, id: &Bound<PyAny>, action: fn(&mut Hashes, MessageId) -> bool) -> CoreResult<bool> {
-        let bytes = match (id.cast_exact::<PyBytes>().ok(), id.cast_exact::<PyString>().ok()) {
-            (Some(bytes), _) => bytes.as_bytes(),
-            (_, Some(text)) => text.to_str().map_err(|_| Error::Surrogate)?.as_bytes(),
-            _ => &id.extract::<BytesOrText>()?.0,
+    fn with_id(&self, id: &Bound<PyAny>, action: impl FnOnce(&mut Hashes, MessageId) -> bool) -> CoreResult<bool> {
+        // SAFETY: each cast follows the check of its type. A failed `cast_exact` would count references.
+        let bytes = if id.is_exact_instance_of::<PyString>() {
+            unsafe { id.cast_unchecked::<PyString>() }.to_str().map_err(|_| Error::Surrogate)?.as_bytes()
+        } else if id.is_exact_instance_of::<PyBytes>() {
+            unsafe { id.cast_unchecked::<PyBytes>() }.as_bytes()
+        } else {
+            &id.extract::<BytesOrText>()?.0
         };
-        Ok(Self::with(slf, |cache| action(cache, slf.get().hash(bytes))))
+        Ok(self.hashes.with(id.py(), |cache| action(cache, self.hash(bytes))))
     }
 
     /// Return the multilinear hash of an id (Dietzfelbinger, 1996), or the BLAKE3 hash of an id that is longer than the key.
@@ -60,41 +53,40 @@ impl MessageCache {
         let capacity = count_or(Hashes::DEFAULT_CAPACITY, capacity, "message ids")?;
         let bytes = random::<512>()?;
         let key = std::array::from_fn(|at| u128::from_le_bytes(bytes.as_chunks().0[at]));
-        Ok(Self { hashes: RefCell::new(Hashes::new(capacity, hasher())?), key })
+        Ok(Self { hashes: GilCell::new(Hashes::new(capacity, hasher())?), key })
     }
 
     #[getter]
-    fn capacity(slf: &Bound<'_, Self>) -> usize {
-        Self::with(slf, |cache| cache.capacity())
+    fn capacity(&self, py: Python<'_>) -> usize {
+        self.hashes.with(py, |cache| cache.capacity())
     }
 
-    fn is_duplicate(slf: &Bound<'_, Self>, msg_id: &Bound<'_, PyAny>) -> CoreResult<bool> {
-        Self::with_id(slf, msg_id, |cache, id| cache.is_duplicate(&id))
+    fn is_duplicate(&self, msg_id: &Bound<'_, PyAny>) -> CoreResult<bool> {
+        self.with_id(msg_id, |cache, id| cache.is_duplicate(&id))
     }
 
-    fn track(slf: &Bound<'_, Self>, msg_id: &Bound<'_, PyAny>) -> CoreResult<bool> {
-        Self::with_id(slf, msg_id, Hashes::track)
+    fn track(&self, msg_id: &Bound<'_, PyAny>) -> CoreResult<bool> {
+        self.with_id(msg_id, Hashes::track)
     }
 
-    fn track_many(slf: &Bound<'_, Self>, msg_ids: ListArgument<BytesArgument>) -> Vec<bool> {
-        let this = slf.get();
-        let ids: Vec<MessageId> = slf.py().detach(|| msg_ids.0.iter().map(|id| this.hash(id)).collect());
-        Self::with(slf, |cache| ids.into_iter().map(|id| cache.track(id)).collect())
+    fn track_many(&self, py: Python<'_>, msg_ids: ListArgument<BytesArgument>) -> Vec<bool> {
+        let ids: Vec<MessageId> = py.detach(|| msg_ids.0.iter().map(|id| self.hash(id)).collect());
+        self.hashes.with(py, |cache| ids.into_iter().map(|id| cache.track(id)).collect())
     }
 
-    fn clear(slf: &Bound<'_, Self>) {
-        Self::with(slf, Hashes::clear);
+    fn clear(&self, py: Python<'_>) {
+        self.hashes.with(py, Hashes::clear);
     }
 
-    fn __contains__(slf: &Bound<'_, Self>, msg_id: &Bound<'_, PyAny>) -> CoreResult<bool> {
-        Self::is_duplicate(slf, msg_id)
+    fn __contains__(&self, msg_id: &Bound<'_, PyAny>) -> CoreResult<bool> {
+        self.is_duplicate(msg_id)
     }
 
-    fn __len__(slf: &Bound<'_, Self>) -> usize {
-        Self::with(slf, |cache| cache.len())
+    fn __len__(&self, py: Python<'_>) -> usize {
+        self.hashes.with(py, |cache| cache.len())
     }
 
-    fn __repr__(slf: &Bound<'_, Self>) -> String {
-        Self::with(slf, |cache| format!("MessageCache(capacity={}, {} held)", cache.capacity(), cache.len()))
+    fn __repr__(&self, py: Python<'_>) -> String {
+        self.hashes.with(py, |cache| format!("MessageCache(capacity={}, {} held)", cache.capacity(), cache.len()))
     }
 }

@@ -11,10 +11,10 @@ use palaver_gossip::engine::{AdmissionPolicy, Ban, Command, Counters, Engine, En
 use palaver_gossip::{ClusterTag, Vitals};
 use pyo3::exceptions::PyTimeoutError;
 use pyo3::prelude::*;
-use pyo3::types::{PyDict, PyString};
+use pyo3::types::{PyDict, PyList, PyString};
 
 use crate::arguments::{BorrowedBytesArgument, BytesArgument, NativeObjectArgument, PathArgument, boolean};
-use crate::convert::{DictItems, NumberArgument, TextArgument, seconds, set_fields, status_text};
+use crate::convert::{DictItems, NumberArgument, StatusArgument, TextArgument, seconds, set_fields, status_text};
 use crate::error::{ArgumentError, CoreResult, StoppedError};
 use crate::gossip::broadcast_run::BroadcastRun;
 use crate::gossip::cluster_arguments::{
@@ -24,6 +24,8 @@ use crate::gossip::cluster_arguments::{
 use crate::gossip::events;
 use crate::gossip::keys::KeyManager;
 use crate::gossip::metadata::NodeMetadata;
+use crate::gossip::peers::{PeerCache, TagFilter};
+use crate::gossip::placement::keys_of;
 use crate::integers;
 use crate::listed::ListArgument;
 use crate::lock::{SIGNAL_INTERVAL, wait_until};
@@ -42,6 +44,7 @@ pub(crate) struct ClusterDriver {
     driver: OnceLock<Driver>,
     /// Lock that `start` holds.
     starting: ForkAwareMutex<()>,
+    peers: PeerCache,
 }
 
 impl ClusterDriver {
@@ -159,7 +162,7 @@ impl ClusterDriver {
         if ![BLOCKED_AFTER, f64::INFINITY].contains(&blocked_after.0) && blocked_after.0 >= settings.leave_after {
             return Err(ArgumentError::new_err("blocked_after must be below leave_after; nothing was changed").into());
         }
-        Ok(Self { settings, driver: OnceLock::new(), starting: ForkAwareMutex::new(()) })
+        Ok(Self { settings, driver: OnceLock::new(), starting: ForkAwareMutex::new(()), peers: PeerCache::default() })
     }
 
     #[pyo3(signature = (bind, *, advertise = None, seeds = ListArgument(Vec::new())), text_signature = "($self, bind, *, advertise=None, seeds=())")]
@@ -245,6 +248,32 @@ impl ClusterDriver {
 
     fn members<'py>(&self, py: Python<'py>) -> CoreResult<Vec<Bound<'py, PyAny>>> {
         Ok(events::members(py, &self.query(py, Engine::members)?)?)
+    }
+
+    #[pyo3(signature = (tags, /))]
+    fn _peers<'py>(&self, py: Python<'py>, tags: TagFilter) -> CoreResult<Bound<'py, PyList>> {
+        self.peers.select(py, self.handle()?, &tags)
+    }
+
+    fn _select_ids<'py>(
+        &self,
+        py: Python<'py>,
+        tags: TagFilter,
+        worst_status: StatusArgument,
+    ) -> CoreResult<Vec<Bound<'py, PyString>>> {
+        let members = self.query(py, move |engine| {
+            let ids = engine.ids_where(|_, status| status <= worst_status.0);
+            ids.into_iter().map(|id| (id, engine.tags(&id))).collect::<Vec<_>>()
+        })?;
+        Ok(members.iter().filter(|(_, own)| tags.matches(own)).map(|(id, _)| id_text(py, id)).collect())
+    }
+
+    fn _own_keys<'py>(
+        &self,
+        keys: Vec<Bound<'py, PyAny>>,
+        node_ids: ListArgument<IdArgument>,
+    ) -> CoreResult<Vec<Bound<'py, PyAny>>> {
+        keys_of(self.settings.keys.node_id(), keys, &node_ids.0)
     }
 
     fn member<'py>(&self, py: Python<'py>, node_id: IdArgument) -> CoreResult<Option<Bound<'py, PyAny>>> {

@@ -7,7 +7,7 @@ use palaver_gossip::engine::{Event, JoinCause, Lane, Member, MemberChange, Paylo
 use palaver_gossip::{NodeId, Status};
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
-use pyo3::types::{PyBytes, PyDict, PyTuple, PyType};
+use pyo3::types::{PyBytes, PyDict, PyString, PyTuple, PyType};
 use pyo3::{IntoPyObjectExt, ffi};
 
 use crate::convert::status_text;
@@ -197,26 +197,54 @@ fn engine_event(py: Python<'_>, event: Event) -> PyResult<Bound<'_, PyAny>> {
     }
 }
 
+/// Create an object of a class with slots without its `__init__`, which takes most of the time for a frozen dataclass.
+fn with_slots<'py>(
+    class: &Bound<'py, PyType>,
+    slots: &[(&Bound<'py, PyString>, Bound<'py, PyAny>)],
+) -> PyResult<Bound<'py, PyAny>> {
+    let py = class.py();
+    // SAFETY: the thread is attached, and the result is a new reference, or null with an exception.
+    let object = unsafe { Bound::from_owned_ptr_or_err(py, ffi::PyType_GenericAlloc(class.as_ptr().cast(), 0)) }?;
+    for (name, value) in slots {
+        // SAFETY: the thread is attached, and all three are living objects. The call takes its own reference to the value.
+        if unsafe { ffi::PyObject_GenericSetAttr(object.as_ptr(), name.as_ptr(), value.as_ptr()) } < 0 {
+            return Err(PyErr::fetch(py));
+        }
+    }
+    Ok(object)
+}
+
 pub(crate) fn member<'py>(py: Python<'py>, member: &Member) -> PyResult<Bound<'py, PyAny>> {
-    let identity = (
-        id_text(py, &member.id),
-        status_text(py, member.status),
-        member.suspected,
-        member.incarnation,
-        &member.name,
-        member.address.map(|address| address.to_string()),
-    );
-    let location = (member.metadata.region(), member.metadata.zone());
-    let vitals = member.vitals;
-    let activity = (vitals.load, vitals.sessions, vitals.draining);
-    let contact = (member.last_heartbeat.seconds(), member.round_trip, member.takes_links);
-    let fields = identity.into_pyobject(py)?.into_any();
-    let fields = fields.add(location)?.add(activity)?.add(contact)?;
-    let fields = fields.add((status_text(py, member.proven_status),))?;
-    let tags = PyDict::new(py);
-    member.tags.iter().try_for_each(|(name, value)| tags.set_item(name, value))?;
-    let fields = fields.add((new_object(py, "Tags", (tags,))?, member.hidden))?;
-    new_object(py, "Member", fields.cast_into::<PyTuple>()?)
+    static MEMBER: PyOnceLock<Py<PyType>> = PyOnceLock::new();
+    static TAGS: PyOnceLock<Py<PyType>> = PyOnceLock::new();
+    macro_rules! slots {
+        ($($name:ident: $value:expr),+ $(,)?) => {
+            &[$((pyo3::intern!(py, stringify!($name)), $value.into_bound_py_any(py)?)),+]
+        };
+    }
+    let pairs = PyDict::new(py);
+    member.tags.iter().try_for_each(|(name, value)| pairs.set_item(name, value))?;
+    let tags = with_slots(TAGS.import(py, module_name!("events"), "Tags")?, slots! { _pairs: pairs })?;
+    let slots = slots! {
+        node_id: id_text(py, &member.id),
+        status: status_text(py, member.status),
+        suspected: member.suspected,
+        incarnation: member.incarnation,
+        name: member.name.as_str(),
+        address: member.address.map(|address| address.to_string()),
+        region: member.metadata.region(),
+        zone: member.metadata.zone(),
+        load: member.vitals.load,
+        sessions: member.vitals.sessions,
+        draining: member.vitals.draining,
+        last_heartbeat: member.last_heartbeat.seconds(),
+        rtt: member.round_trip,
+        takes_links: member.takes_links,
+        proven_status: status_text(py, member.proven_status),
+        tags: tags,
+        hidden: member.hidden,
+    };
+    with_slots(MEMBER.import(py, module_name!("events"), "Member")?, slots)
 }
 
 pub(crate) fn members<'py>(py: Python<'py>, members: &[Member]) -> PyResult<Vec<Bound<'py, PyAny>>> {

@@ -9,31 +9,17 @@ use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyString, PyType};
 
 use crate::arguments::{BorrowedBytesArgument, BytesArgument, exactly_one};
-use crate::convert::{
-    self, DictItems, IncarnationArgument, NumberArgument, StatusArgument, count_or, row, seconds, with_rule,
-};
+use crate::convert::{self, IncarnationArgument, NumberArgument, StatusArgument, count_or, row, seconds};
 use crate::error::CoreResult;
 use crate::exit;
+use crate::gossip::members_dict::MembersDict;
 use crate::gossip::node_record::NodeRecord;
 use crate::gossip::signed_vitals::SignedVitals;
 use crate::lock::GilAwareMutex;
+use crate::members_argument::MembersArgument;
 use crate::names::{IdArgument, NodeIdWithName, id_text};
 use crate::pickling::{Reduced, by_restore};
 use crate::toolkit::node_table::node_view;
-
-/// Argument that is a dict of members, or a MembershipTable, which stands for its snapshot.
-pub(crate) struct MembersArgument<'py>(pub(crate) DictItems<'py>);
-
-impl<'py> FromPyObject<'_, 'py> for MembersArgument<'py> {
-    type Error = PyErr;
-
-    fn extract(object: Borrowed<'_, 'py, PyAny>) -> PyResult<Self> {
-        object.extract().map(Self).or_else(|error| match object.cast::<MembershipTable>() {
-            Ok(table) => table.get().snapshot(object.py())?.extract().map(Self),
-            Err(_) => Err(with_rule(error, "this must be a dict or a MembershipTable", &object)),
-        })
-    }
-}
 
 /// Extract an optional argument for which None is a value, too.
 fn given<'py>(object: &Bound<'py, PyAny>) -> PyResult<Option<Bound<'py, PyAny>>> {
@@ -44,6 +30,7 @@ fn given<'py>(object: &Bound<'py, PyAny>) -> PyResult<Option<Bound<'py, PyAny>>>
 #[pyclass(frozen, weakref, module = "palaver.core")]
 pub(crate) struct MembershipTable {
     pub(crate) table: GilAwareMutex<gossip::MembershipTable>,
+    members: MembersDict,
     max_members: usize,
     /// Latest time that a change was given, as the bits of its seconds. An unpickled table counts the age of its tombstones from then.
     latest: AtomicU64,
@@ -53,7 +40,13 @@ pub(crate) struct MembershipTable {
 
 impl MembershipTable {
     fn of(table: gossip::MembershipTable, max_members: usize, latest: u64) -> Self {
-        Self { table: GilAwareMutex::new(table), max_members, latest: AtomicU64::new(latest), writer: OnceLock::new() }
+        Self {
+            table: GilAwareMutex::new(table),
+            members: MembersDict::default(),
+            max_members,
+            latest: AtomicU64::new(latest),
+            writer: OnceLock::new(),
+        }
     }
 
     /// Write the changed members to the table's store or log, if there is one.
@@ -98,7 +91,7 @@ impl MembershipTable {
 
     #[getter]
     fn members<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyDict>> {
-        self.snapshot(py)
+        self.members.read(py, &self.table)
     }
 
     fn snapshot<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyDict>> {
@@ -120,15 +113,15 @@ impl MembershipTable {
         now: Option<NumberArgument>,
     ) -> CoreResult<Bound<'py, PyDict>> {
         let incoming = exactly_one([incoming, incoming_table], ["incoming", "incoming_table"])?;
-        let Ok(MembersArgument(incoming)) = incoming.extract() else {
-            return Ok(self
-                .merge_bytes(py, node_view(py, "encode_changes", (incoming,))?.extract()?, now)?
-                .changed(py)?);
-        };
-        let ((entries, names), now) = (convert::entries(&incoming)?, self.time_of_change(py, now)?);
-        self.table.lock(py).check_capacity(&entries)?; // first, because rejected ids must not be remembered
-        names.iter().try_for_each(|id| id.keep(py))?;
-        let news = self.table.lock(py).merge(&entries, now)?;
+        if !incoming.is_instance_of::<PyDict>() && !incoming.is_instance_of::<Self>() {
+            let data = node_view(py, "encode_changes", (incoming,))?;
+            return Ok(self.merge_bytes(py, data.extract()?, now)?.changed(py)?);
+        }
+        let (incoming, now) = (incoming.extract::<MembersArgument>()?, self.time_of_change(py, now)?);
+        self.table.lock(py).check_capacity(&incoming.entries)?; // first, because rejected ids must not be remembered
+        incoming.keep_names(py)?;
+        let news = self.table.lock(py).merge(&incoming.entries, now)?;
+        self.members.mark_stale(py, incoming.entries.iter().map(|entry| entry.id));
         self.persist(py, news.iter().map(|entry| entry.id))?;
         Ok(convert::members(py, news)?)
     }
@@ -136,11 +129,13 @@ impl MembershipTable {
     #[pyo3(signature = (data, *, now = None))]
     fn merge_bytes(&self, py: Python<'_>, data: BytesArgument, now: Option<NumberArgument>) -> CoreResult<Merged> {
         let now = self.time_of_change(py, now)?;
-        let merged = py.detach(|| {
+        let (merged, ids) = py.detach(|| {
             let unverified = self.table.lock_detached().parse_new_records(&data)?;
             let verified = unverified.verify()?; // slow, so the table is not locked
-            self.table.lock_detached().merge_verified(verified, now)
+            let ids = verified.ids();
+            self.table.lock_detached().merge_verified(verified, now).map(|merged| (merged, ids))
         })?;
+        self.members.mark_stale(py, ids.into_iter());
         self.persist(py, merged.changed.iter().map(|entry| entry.id))?;
         Ok(Merged(merged))
     }
@@ -185,6 +180,7 @@ impl MembershipTable {
         self.table.lock(py).check_capacity_for(&node_id.id)?;
         node_id.keep(py)?;
         let is_new = self.table.lock(py).update(node_id.id, incarnation, status.0, heartbeat, now)?;
+        self.members.mark_stale(py, std::iter::once(node_id.id));
         self.persist(py, is_new.then_some(node_id.id).into_iter())?;
         Ok(is_new)
     }
@@ -198,6 +194,9 @@ impl MembershipTable {
     ) -> PyResult<Vec<Bound<'py, PyString>>> {
         let (age, now) = (seconds(age)?, convert::now(py, now)?);
         let expired = self.table.lock(py).expire(age, now);
+        if !expired.is_empty() {
+            self.members.clear(py);
+        }
         self.persist(py, expired.iter().copied())?;
         Ok(expired.iter().map(|id| id_text(py, id)).collect())
     }
@@ -234,12 +233,12 @@ impl MembershipTable {
     #[classmethod]
     fn _restore(
         class: &Bound<'_, PyType>,
-        members: DictItems<'_>,
+        members: MembersArgument<'_>,
         signed: &[u8],
         max_members: usize,
         latest: NumberArgument,
     ) -> CoreResult<Self> {
-        let (entries, latest) = (convert::kept_entries(class.py(), &members)?, seconds(latest)?);
+        let (entries, latest) = (members.into_kept(class.py())?, seconds(latest)?);
         let own = entries.first().ok_or(gossip::Error::Decode("a table must contain its own node"))?;
         let mut table = gossip::MembershipTable::new(own.id, max_members, convert::hasher())?;
         // A merge would refute the own node's departure.
@@ -298,10 +297,10 @@ impl Merged {
     fn _restore(
         class: &Bound<'_, PyType>,
         news: &[u8],
-        changed: DictItems<'_>,
+        changed: MembersArgument<'_>,
         equivocations: Vec<(Py<NodeRecord>, Py<NodeRecord>)>,
     ) -> CoreResult<Self> {
-        let changed = convert::kept_entries(class.py(), &changed)?;
+        let changed = changed.into_kept(class.py())?;
         let equivocations = equivocations.iter().map(|(one, other)| (one.get().0.clone(), other.get().0.clone()));
         Ok(Self(gossip::MergeResult { news: news.to_vec(), changed, equivocations: equivocations.collect() }))
     }

@@ -13,9 +13,11 @@ pub(crate) mod keys;
 pub(crate) mod link_pipe;
 pub(crate) mod links;
 pub(crate) mod map_replica;
+mod members_dict;
 pub(crate) mod membership;
 pub(crate) mod metadata;
 pub(crate) mod node_record;
+mod peers;
 pub(crate) mod placement;
 pub(crate) mod replay;
 #[cfg(not(feature = "standalone"))]

@@ -1,4 +1,4 @@
-//! Python function that assigns keys to nodes by weighted rendezvous hashing.
+//! Functions that assign keys to nodes by weighted rendezvous hashing.
 
 use std::collections::HashMap;
 
@@ -8,7 +8,7 @@ use pyo3::types::PyInt;
 
 use crate::convert::{BytesOrText, DictItems, count_or, hasher, wrong_type};
 use crate::error::CoreResult;
-use crate::names::{NodeIdWithName, id_text};
+use crate::names::{IdArgument, NodeIdWithName, id_text};
 
 /// Return at most `count` node ids from `weights`: the owner of `key` by weighted rendezvous hashing, then its successors in order.
 #[pyfunction]
@@ -37,4 +37,19 @@ pub(crate) fn rendezvous<'py>(
     let owners = gossip::rendezvous(&key.0, &nodes, wanted);
     let text = |id| names.get(id).cloned().unwrap_or_else(|| id_text(py, id).into_any());
     Ok(owners.iter().map(text).collect())
+}
+
+/// Return the keys that `owner` owns among nodes of equal weight.
+pub(super) fn keys_of<'py>(
+    owner: gossip::NodeId,
+    keys: Vec<Bound<'py, PyAny>>,
+    nodes: &[IdArgument],
+) -> CoreResult<Vec<Bound<'py, PyAny>>> {
+    let (nodes, mut owned): (Vec<_>, _) = (nodes.iter().map(|id| (id.0, 1)).collect(), Vec::new());
+    for key in keys {
+        if gossip::rendezvous(&key.extract::<BytesOrText>()?.0, &nodes, 1) == [owner] {
+            owned.push(key);
+        }
+    }
+    Ok(owned)
 }

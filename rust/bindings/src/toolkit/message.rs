@@ -6,11 +6,12 @@ use pyo3::prelude::*;
 use pyo3::types::{PyString, PyType};
 
 use crate::arguments::{BytesArgument, NativeObjectArgument, boolean};
-use crate::convert::{self, DictItems, TextArgument};
+use crate::convert::{self, TextArgument};
 use crate::error::CoreResult;
 use crate::gossip::envelope::GossipEnvelope;
 use crate::gossip::keys::KeyManager;
 use crate::integers;
+use crate::members_argument::MembersArgument;
 use crate::names::id_text;
 use crate::pickling::{Reduced, by_restore};
 use crate::toolkit::node_table::{ViewArgument, signed_members};
@@ -36,7 +37,7 @@ impl GossipMessage {
         #[pyo3(from_py_with = integers::epoch)] epoch: u64,
         #[pyo3(from_py_with = integers::seq)] seq: u64,
     ) -> CoreResult<Self> {
-        let entries = convert::kept_entries(py, &membership_snapshot.items)?;
+        let entries = membership_snapshot.members.into_kept(py)?;
         // Node records name no cluster, so a message for another cluster must not carry them there.
         let proof = membership_snapshot.proof.filter(|(name, _)| toolkit::belongs_to(cluster.0, name));
         let records = proof.map(|(_, records)| records).unwrap_or_default();
@@ -100,9 +101,9 @@ impl GossipMessage {
         class: &Bound<'_, PyType>,
         data: BytesArgument,
         cluster: TextArgument<'_>,
-        members: DictItems<'_>,
+        members: MembersArgument<'_>,
     ) -> CoreResult<Self> {
-        convert::kept_entries(class.py(), &members)?;
+        members.keep_names(class.py())?;
         Self::decode(class.py(), data, cluster, false)
     }
 

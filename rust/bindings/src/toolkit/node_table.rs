@@ -9,16 +9,16 @@ use pyo3::sync::PyOnceLock;
 use pyo3::types::{PyDict, PyString, PyTuple};
 
 use crate::arguments::{BorrowedBytesArgument, BytesArgument};
-use crate::convert::{
-    self, DictItems, IncarnationArgument, NumberArgument, StatusArgument, random, seconds, status_text,
-};
+use crate::convert::{self, IncarnationArgument, NumberArgument, StatusArgument, random, seconds, status_text};
 use crate::error::{ArgumentError, CoreException, CoreResult, SignatureError};
 use crate::exit;
-use crate::gossip::membership::{MembersArgument, Merged};
+use crate::gossip::membership::Merged;
 use crate::gossip::node_record::NodeRecord;
 use crate::gossip::signed_vitals::SignedVitals;
-use crate::lock::GilAwareMutex;
+use crate::lock::{GilAwareMutex, GilCell};
+use crate::members_argument::MembersArgument;
 use crate::names::{IdArgument, id_text};
+use crate::reused_dict::ReusedDict;
 
 impl From<ViewError> for CoreException {
     fn from(error: ViewError) -> Self {
@@ -53,7 +53,7 @@ pub(crate) fn signed_members<'py>(
 
 /// Dict of members or MembershipTable as an argument.
 pub(crate) struct ViewArgument<'py> {
-    pub(crate) items: DictItems<'py>,
+    pub(crate) members: MembersArgument<'py>,
     /// Cluster name and signed records, if the dict comes from a node.
     pub(crate) proof: Option<(String, Vec<u8>)>,
 }
@@ -62,7 +62,7 @@ impl<'py> FromPyObject<'_, 'py> for ViewArgument<'py> {
     type Error = PyErr;
 
     fn extract(object: Borrowed<'_, 'py, PyAny>) -> PyResult<Self> {
-        let (py, MembersArgument(items)) = (object.py(), object.extract()?);
+        let (py, members) = (object.py(), object.extract()?);
         let proof = if object.is_exact_instance_of::<PyDict>() {
             None
         } else if let Some(table) = NodeTable::of(&object) {
@@ -72,15 +72,15 @@ impl<'py> FromPyObject<'_, 'py> for ViewArgument<'py> {
             let proof = proof.and_then(|proof| proof.extract::<(String, BytesArgument)>().ok());
             proof.map(|(cluster, records)| (cluster, records.to_vec()))
         };
-        Ok(Self { items, proof })
+        Ok(Self { members, proof })
     }
 }
 
 /// Version of a copy of the rows, the changed rows, and the removed members or None: see [`RowChanges`].
 type RowUpdate<'py> = (RowsVersion, Bound<'py, PyDict>, Option<Vec<Bound<'py, PyString>>>);
 
-fn rows_dict<'py>(py: Python<'py>, rows: &[Row]) -> PyResult<Bound<'py, PyDict>> {
-    let dict = PyDict::new(py);
+fn write_rows<'py>(dict: Bound<'py, PyDict>, rows: &[Row]) -> PyResult<Bound<'py, PyDict>> {
+    let py = dict.py();
     for row in rows {
         let value = (row.incarnation, status_text(py, row.status), row.last_heartbeat.seconds());
         dict.set_item(id_text(py, &row.id), value)?;
@@ -98,6 +98,8 @@ pub(crate) struct NodeTable {
     /// MetricsTracker that gets the node's observations.
     pub(super) tracker: Py<PyAny>,
     pub(super) local: GilAwareMutex<toolkit::ProductionNode>,
+    /// Latest dict of the attribute `members`, and the version of its rows.
+    pub(super) members: GilCell<Option<(ReusedDict, RowsVersion)>>,
 }
 
 impl NodeTable {
@@ -155,13 +157,34 @@ impl NodeTable {
 
     #[getter]
     fn members<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyDict>> {
-        rows_dict(py, &self.read(py, |node| node.engine().rows()))
+        let rows_since = |version| py.detach(|| self.local.lock_detached().rows_since(version));
+        let previous = self.members.with(py, Option::take);
+        let mut updated = None;
+        if let Some((kept, version)) = &previous
+            && let changes = rows_since(Some(*version))
+            && let Some(dict) = kept.for_writing(py)?
+            && changes.removed.is_some_and(|removed| removed.is_empty())
+        {
+            let size = dict.len();
+            // A new member would be out of order.
+            updated = Some((write_rows(dict, &changes.rows)?, changes.version)).filter(|(dict, _)| dict.len() == size);
+        }
+        let (dict, version) = match updated {
+            Some(updated) => updated,
+            None => {
+                let changes = rows_since(None);
+                (write_rows(PyDict::new(py), &changes.rows)?, changes.version)
+            }
+        };
+        let new = ReusedDict::is_supported(py).then(|| ReusedDict::keep(&dict)).flatten().map(|kept| (kept, version));
+        drop(self.members.with(py, |members| std::mem::replace(members, new)));
+        Ok(dict)
     }
 
     fn _rows_since<'py>(&self, py: Python<'py>, version: Option<RowsVersion>) -> PyResult<RowUpdate<'py>> {
         let RowChanges { version, rows, removed } = py.detach(|| self.local.lock_detached().rows_since(version));
         let removed = removed.map(|ids| ids.iter().map(|id| id_text(py, id)).collect());
-        Ok((version, rows_dict(py, &rows)?, removed))
+        Ok((version, write_rows(PyDict::new(py), &rows)?, removed))
     }
 
     fn _count_signature_checks(&self, py: Python<'_>) -> u64 {
@@ -212,7 +235,7 @@ impl NodeTable {
         if !toolkit::belongs_to(&name, cluster) {
             return Err(ViewError::OtherCluster(name).into());
         }
-        let view = toolkit::encode_view(&convert::entries(&incoming.items)?.0, &records)?;
+        let view = toolkit::encode_view(&incoming.members.entries, &records)?;
         let (records, merged) = self.with_node(py, now, |node, now| {
             node.merge(&view, now).map(|merged| (node.engine().snapshot_of(&merged.changed), merged))
         })?;

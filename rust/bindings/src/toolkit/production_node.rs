@@ -28,7 +28,7 @@ use crate::gossip::keys::KeyManager;
 use crate::gossip::metadata::NodeMetadata;
 use crate::integers;
 use crate::listed::ListArgument;
-use crate::lock::GilAwareMutex;
+use crate::lock::{GilAwareMutex, GilCell};
 use crate::names::{IdArgument, id_text};
 use crate::toolkit::message::GossipMessage;
 use crate::toolkit::node::Node;
@@ -144,7 +144,13 @@ impl ProductionNode {
             local.set_tags(tags_of(tags)?, now)?;
         }
         let tracker = node_view(py, "MetricsTracker", ())?.unbind();
-        let table = NodeTable { id, cluster: cluster.0.to_owned(), tracker, local: GilAwareMutex::new(local) };
+        let table = NodeTable {
+            id,
+            cluster: cluster.0.to_owned(),
+            tracker,
+            local: GilAwareMutex::new(local),
+            members: GilCell::default(),
+        };
         let record = Node::of(id, VersionedStatus::new(0, Status::Alive)?, now, metadata); // the getters below override its state
         Ok(PyClassInitializer::from(record).add_subclass(Self {
             address: address.to_string(),

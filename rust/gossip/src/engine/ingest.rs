@@ -253,7 +253,7 @@ impl Engine {
         if !self.signatures.verify(&report.body) {
             return Err(Error::Signature);
         }
-        self.vitals.insert(id, report.vitals());
+        self.store_vitals(id, report.vitals());
         self.table.merge_vitals(&id, Box::new(report), self.clock.now);
         self.record_row_change(&id);
         self.queue(id, Priority::Application, part.whole, NO_LIMIT);

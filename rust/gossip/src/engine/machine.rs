@@ -115,6 +115,7 @@ pub struct Engine {
     /// Status that the application last saw for each member whose change has not been reported yet.
     pub(super) status_before: HashMap<NodeId, Option<ShownStatus>, IdHashBuilder>,
     pub(super) row_journal: Option<RowJournal>,
+    pub(super) members_version: u64,
     pub(super) counters: Counters,
     /// Output collected during the current call of [`Engine::handle`]. Empty between calls.
     pub(super) output: Output,
@@ -209,6 +210,7 @@ impl Engine {
             leaving: LeaveProgress::default(),
             status_before: HashMap::with_hasher(hasher),
             row_journal: None,
+            members_version: 0,
             counters: Counters::default(),
             output: Output::default(),
             pending_log: Vec::new(),

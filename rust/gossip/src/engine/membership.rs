@@ -173,14 +173,36 @@ impl Engine {
 
     /// Return all members in ascending order of id, including this node.
     pub fn members(&self) -> Vec<Member> {
-        let mut ids: Vec<NodeId> = self.table.iter().map(|entry| entry.id).collect();
+        self.members_where(|_, _| true)
+    }
+
+    /// Return the members whose id and status are `wanted`, in ascending order of id.
+    pub fn members_where(&self, wanted: impl Fn(&NodeId, Status) -> bool) -> Vec<Member> {
+        self.ids_where(wanted).iter().filter_map(|id| self.member(id)).collect()
+    }
+
+    /// Return the ids of [`Self::members_where`].
+    pub fn ids_where(&self, wanted: impl Fn(&NodeId, Status) -> bool) -> Vec<NodeId> {
+        let mut ids: Vec<NodeId> =
+            self.statuses().filter(|(id, status)| wanted(id, *status)).map(|(id, _)| id).collect();
         ids.sort_unstable();
-        ids.iter().filter_map(|id| self.member(id)).collect()
+        ids
+    }
+
+    /// Return a number that increases with each change of another [`Member`], except for its heartbeat and round trip.
+    pub fn members_version(&self) -> u64 {
+        self.members_version
+    }
+
+    /// Store the load that a member has reported.
+    pub(super) fn store_vitals(&mut self, id: NodeId, vitals: Vitals) {
+        self.members_version += u64::from(self.vitals.insert(id, vitals).unwrap_or_default() != vitals);
     }
 
     /// Add a member to the next batch of membership changes for the application. `before` is its previous status in the membership table.
     pub(super) fn record_view_change(&mut self, id: &NodeId, before: Option<Status>) {
         self.record_row_change(id);
+        self.members_version += 1;
         if self.status_before.is_empty() {
             self.schedule(self.config.view_window, Timer::ViewReport);
         }

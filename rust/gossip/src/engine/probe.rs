@@ -390,7 +390,7 @@ impl Engine {
     /// Update a member's last heartbeat and load from its ping or ack.
     fn record_activity(&mut self, sender: &NodeId, ping: &Ping<'_>) {
         self.record_heartbeat(sender);
-        self.vitals.insert(*sender, ping.vitals);
+        self.store_vitals(*sender, ping.vitals);
         self.probes.heartbeat_sender = Some(*sender);
     }
 

@@ -190,6 +190,7 @@ impl Engine {
             && suspicion.own_since.is_none()
         {
             suspicion.own_since = Some(now);
+            self.members_version += 1;
             self.output.events.push(Event::Suspected { node: *subject, suspect: true });
             self.schedule_recheck(*subject, now, 0);
         }
@@ -216,6 +217,7 @@ impl Engine {
 
     /// Remove all accusations against a member, and this node's suspicion and verdict.
     pub(super) fn drop_suspicion(&mut self, subject: &NodeId) {
+        self.members_version += 1;
         self.suspicions.by_subject.remove(subject);
         self.set_verdict(subject, Status::Alive);
     }

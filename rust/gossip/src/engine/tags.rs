@@ -85,17 +85,36 @@ impl Tags {
         })
     }
 
+    /// Return whether the tags have this pair.
+    #[inline]
+    pub fn contains(&self, name: &str, value: &str) -> bool {
+        let mut rest = &self.0[..];
+        while let Some((own_name, own_value, after)) = split_raw_pair(rest) {
+            if own_name == name.as_bytes() {
+                return own_value == value.as_bytes();
+            }
+            rest = after;
+        }
+        false
+    }
+
     fn hash(&self) -> [u8; 32] {
         *blake3::hash(&self.0).as_bytes()
     }
 }
 
 fn split_pair(bytes: &[u8]) -> Option<(&str, &str, &[u8])> {
+    let (name, value, rest) = split_raw_pair(bytes)?;
+    Some((str::from_utf8(name).ok()?, str::from_utf8(value).ok()?, rest))
+}
+
+#[inline]
+fn split_raw_pair(bytes: &[u8]) -> Option<(&[u8], &[u8], &[u8])> {
     let (length, rest) = bytes.split_first()?;
     let (name, rest) = rest.split_at_checked(usize::from(*length))?;
     let (length, rest) = rest.split_first_chunk()?;
     let (value, rest) = rest.split_at_checked(usize::from(u16::from_le_bytes(*length)))?;
-    Some((str::from_utf8(name).ok()?, str::from_utf8(value).ok()?, rest))
+    Some((name, value, rest))
 }
 
 /// Latest tags that this node has of a member.
