@@ -164,8 +164,13 @@ BENCHMARKS: Final = {
         "compare the native core with memberlist, chitchat, plain Python and other libraries (ARGS=--rust adds the "
         "crates)",
         "-m benches.gossip.compare_core",
-        4,
+        5,
         "--write",
+    ),
+    "bench-core-calls": Benchmark(
+        "time every public call of the core at two sizes, and after many members have left",
+        "-m benches.gossip.public_calls",
+        2,
     ),
     "bench-calls": Benchmark(
         "measure the cost of filling calls of 2, 4 and 25 people, by Palaver's protocol and by LiveKit's",

@@ -6,6 +6,7 @@ crates beside foca and chitchat, which takes ten minutes and builds of its own.
 """
 
 import argparse
+import asyncio
 import json
 import os
 import subprocess
@@ -24,6 +25,7 @@ from benches.common.page import (
     Row,
     Section,
     add_part_options,
+    check_bars,
     check_condition,
     describe_origin,
     options,
@@ -32,12 +34,13 @@ from benches.common.page import (
     table,
 )
 from benches.common.ratio import format_ratio
+from benches.gossip import public_calls
 from benches.gossip.compare_map import measure_map
 from benches.program import Skipped, install
 
 HERE = Path(__file__).parent
 PEERS = ROOT / "benches" / "peers"
-PARTS = ("calls", "map")
+PARTS = ("plain", "calls", "map")
 SIZES = (100, 1_000, 100_000, 1_000_000)
 """Sizes in the table of growth. The comparisons with other libraries have the figures for 10,000."""
 QUICK_CARGO = ("--profile", "dev", "--workspace", "--features", "pyo3/extension-module")
@@ -84,16 +87,10 @@ LINES = (
          "engine/datagram in and out, 8 known records, no cipher/1000", within=2_000),
     Comparison("engine: the same, ChaCha20-Poly1305 both ways",
          "engine/datagram in and out, 8 known records, with the cipher/1000"),
-    Comparison("`merge` from Python, per record", PY + "palaver_merges_a_dict",
-         PY + "naive_table_merges_a_dict", times=3, share=1e4, rival_share=1e4),
     Comparison("`merge_bytes` from Python, per record", PY + "palaver_merges_bytes",
          PY + "naive_table_merges_a_dict", times=50, share=1e4, rival_share=1e4),
     Comparison("… in packets of eight", PY + "palaver_merges_packets_of_eight", "ingest unchanged/memberlist", share=1e4),
     Comparison("dedup lookup, native, 100k ids", "bench/dedup/look up_100000", within=40),
-    Comparison("lookup in `MessageCache` from Python, 64k ids", PY + "look_up[palaver]", PY + "look_up[naive]", 200,
-         times=1, share=1e3, rival_share=1e3),
-    Comparison("… of an unknown id", PY + "look_up_unknown[palaver]", PY + "look_up_unknown[naive]",
-         times=1, share=1e3, rival_share=1e3, is_published=False),
     Comparison("`track` of a new id", PY + "track_new_ids[palaver]", PY + "track_new_ids[naive]",
          times=1, share=1e3, rival_share=1e3, is_published=False),
     Comparison("choice of 3 targets among 1,000", PY + "select_targets[palaver]", PY + "select_targets[naive]",
@@ -288,6 +285,20 @@ def describe_crates(figures: Figures, is_quick: bool) -> tuple[list[Row], str]:
     return rows, f"{growth}\n\n{engine}"
 
 
+def compare_with_plain_python(is_quick: bool) -> Section:
+    """Return the calls of `public_calls.py` that have a label, at each of their sizes."""
+    rows = []
+    for scene, call, seconds, plain in asyncio.run(public_calls.measure(lambda call: call.label, is_quick=is_quick)):
+        for at, ours in enumerate(seconds):
+            size = public_calls.describe_size(scene, scene.sizes[at])
+            measured = Row(f"{call.label}, {size}" if at == 0 else f"… {size}", public_calls.format_seconds(ours))
+            if plain:
+                baseline, ratio = f"plain Python: {public_calls.format_seconds(plain[at])}", ours / plain[at]
+                measured = Row(*measured[:2], baseline, format_ratio(ratio), check_bars(ratio, call.bars))
+            rows.append(measured)
+    return Section("core-plain", describe_origin("bench-core"), rows)
+
+
 def report_calls(chosen: argparse.Namespace) -> int:
     figures, skipped = measure(1 if chosen.quick else chosen.rounds, chosen.quick, not chosen.rust)
     rows = [row(line, figures) for line in PYTHON_LINES]
@@ -310,7 +321,10 @@ def main() -> int:
     chosen = parser.parse_args()
     if chosen.rust and "calls" not in chosen.parts:
         parser.error("--rust belongs to the part `calls`")
-    status = report_calls(chosen) if "calls" in chosen.parts else 0
+    status = report(compare_with_plain_python(chosen.quick), chosen) if "plain" in chosen.parts else 0
+    if "calls" in chosen.parts:
+        print()
+        status = report_calls(chosen) or status
     if "map" in chosen.parts:
         print()
         status = report(measure_map(1 if chosen.quick else chosen.rounds, is_quick=chosen.quick), chosen) or status

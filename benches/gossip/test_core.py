@@ -5,14 +5,13 @@ import json
 import random
 import time
 from base64 import urlsafe_b64decode
-from collections import deque
 from collections.abc import Iterator
 from itertools import cycle
 from pathlib import Path
-from uuid import UUID
 
 import pytest
 
+from benches.gossip.plain_python import NaiveCache, NaiveTable
 from palaver.auth.token_verifier import CACHED_TOKENS, TokenVerifier
 from palaver.auth.tokens import mint
 from palaver.core import (
@@ -29,7 +28,6 @@ from palaver.core.types import Members
 from palaver.settings import AuthSettings
 
 MEMBERS = 10_000
-RANK = {"alive": 0, "suspect": 1, "unreachable": 2, "dead": 3, "left": 4, "banned": 5}
 NOW = 5.0
 SIGNED = 64
 KEY_ID, SECRET = "benchmark", "a secret for benchmarks, of more than 32 bytes"
@@ -37,44 +35,6 @@ KEY_ID, SECRET = "benchmark", "a secret for benchmarks, of more than 32 bytes"
 
 def view(size: int) -> Members:
     return {f"{n:032x}": (1, "alive", 1.0) for n in range(size)}
-
-
-class NaiveTable:
-    """Membership table in plain Python, without optimizations."""
-
-    def __init__(self) -> None:
-        self.members: Members = {}
-
-    def merge(self, incoming: Members, now: float) -> Members:
-        news: Members = {}
-        for node_id, (incarnation, status, heard) in incoming.items():
-            known = self.members.get(node_id)
-            if known is None or (incarnation, RANK[status]) > (known[0], RANK[known[1]]):
-                self.members[node_id] = news[node_id] = (incarnation, status, min(heard, now))
-            elif min(heard, now) > known[2]:
-                self.members[node_id] = (known[0], known[1], min(heard, now))
-        return news
-
-
-class NaiveCache:
-    """Duplicate filter in plain Python: a dict for lookups, and a deque that tells which ID is the oldest."""
-
-    def __init__(self, capacity: int) -> None:
-        self.seen: dict[bytes, None] = {}
-        self.order: deque[bytes] = deque()
-        self.capacity = capacity
-
-    def is_duplicate(self, msg_id: bytes) -> bool:
-        return msg_id in self.seen
-
-    def track(self, msg_id: bytes) -> bool:
-        if msg_id in self.seen:
-            return False
-        self.seen[msg_id] = None
-        self.order.append(msg_id)
-        if len(self.order) > self.capacity:
-            del self.seen[self.order.popleft()]
-        return True
 
 
 @pytest.fixture(scope="module")
@@ -87,13 +47,6 @@ def test_naive_table_merges_a_dict(benchmark, incoming: Members) -> None:
     table = NaiveTable()
     table.merge(incoming, NOW)
     assert not benchmark(table.merge, incoming, NOW)
-
-
-@pytest.mark.benchmark(group="merge of 10,000 unchanged")
-def test_palaver_merges_a_dict(benchmark, incoming: Members) -> None:
-    table = MembershipTable("self")
-    table.merge(incoming, now=NOW)
-    assert not benchmark(table.merge, incoming, now=NOW)
 
 
 @pytest.mark.benchmark(group="merge of 10,000 unchanged")
@@ -130,33 +83,6 @@ def caches(cache: NaiveCache | MessageCache) -> tuple[NaiveCache | MessageCache,
 def test_select_one_gossip_peer_among_10000(benchmark, place: NodeMetadata | None) -> None:
     nodes = [Node(f"n{n}", metadata=NodeMetadata("eu", f"zone-{n % 5}")) for n in range(10_000)]
     assert benchmark(GossipStrategy(place, seed=1).select_peer, nodes) in nodes
-
-
-@pytest.mark.benchmark(group="1,000 dedup lookups among 65,536")
-@pytest.mark.parametrize("kind", [NaiveCache, MessageCache], ids=["naive", "palaver"])
-def test_look_up(benchmark, kind: type[NaiveCache] | type[MessageCache]) -> None:
-    cache, ids = caches(kind(65_536))
-    some = ids[:: len(ids) // 1000][:1000]
-
-    def look_up() -> None:
-        for msg_id in some:
-            cache.is_duplicate(msg_id)
-
-    benchmark(look_up)
-
-
-@pytest.mark.benchmark(group="1,000 dedup lookups of unknown ids")
-@pytest.mark.parametrize("kind", [NaiveCache, MessageCache], ids=["naive", "palaver"])
-def test_look_up_unknown(benchmark, kind: type[NaiveCache] | type[MessageCache]) -> None:
-    """Look up UUIDs in their text form that a full cache does not have."""
-    cache, _ = caches(kind(65_536))
-    unknown = [str(UUID(int=n << 64)) for n in range(1000)]
-
-    def look_up() -> None:
-        for msg_id in unknown:
-            cache.is_duplicate(msg_id)
-
-    benchmark(look_up)
 
 
 @pytest.mark.benchmark(group="1,000 new ids tracked singly")

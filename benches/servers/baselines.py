@@ -203,7 +203,7 @@ class CoreBenchmark(NamedTuple):
 CORE_BENCHMARKS: Final = (
     CoreBenchmark("merge of unsigned gossip state, each of 10,000 members", "dict in Python",
                   "palaver_merges_bytes", "naive_table_merges_a_dict", 10_000),
-    CoreBenchmark("insertion into MessageCache, 65,536 remembered", "dict and deque in Python",
+    CoreBenchmark("insertion into MessageCache, 65,536 remembered", "set and deque in Python",
                   "track_new_ids[palaver]", "track_new_ids[naive]", 1_000),
     CoreBenchmark("selection of 3 targets among 1,000 by FanoutStrategy", "random.sample of Python",
                   "select_targets[palaver]", "select_targets[naive]", 1_000),
