@@ -11,6 +11,9 @@ use crate::error::{CoreException, CoreResult};
 use crate::gossip::membership::MembershipTable;
 use crate::names::{NodeIdWithName, parse_known};
 
+/// Number of rows whose ids are converted together, while their texts are still in the processor's cache.
+const CHUNK_ROWS: usize = 64;
+
 /// Argument that is a dict of members, or a MembershipTable, which stands for its snapshot.
 pub(crate) struct MembersArgument<'py> {
     pub(crate) entries: Vec<MemberEntry>,
@@ -40,20 +43,31 @@ impl<'py> MembersArgument<'py> {
 
     /// Convert a dict without counting references. Return None if a row is malformed, or has other than the built-in types.
     fn of_plain(dict: &Bound<'py, PyDict>) -> Option<Self> {
-        let (py, mut keys, mut entries) = (dict.py(), Vec::with_capacity(dict.len()), Vec::with_capacity(dict.len()));
+        let mut members = Self { entries: Vec::with_capacity(dict.len()), new_names: Vec::new() };
+        let (py, mut keys) = (dict.py(), Vec::with_capacity(dict.len().min(CHUNK_ROWS)));
         let (mut position, mut key, mut row) = (0, std::ptr::null_mut(), std::ptr::null_mut());
         // SAFETY: the thread is attached, and this function runs no Python code, so the dict keeps its keys and rows alive.
         while unsafe { ffi::PyDict_Next(dict.as_ptr(), &mut position, &mut key, &mut row) } != 0 {
             // SAFETY: as above.
             let (key, row) = unsafe { (Borrowed::from_ptr(py, key), Borrowed::from_ptr(py, row)) };
             keys.push(key.cast_exact::<PyString>().ok()?);
-            entries.push(plain_entry(NodeId::from_bytes([0; 16]), row)?);
+            members.entries.push(plain_entry(NodeId::from_bytes([0; 16]), row)?);
+            if keys.len() == CHUNK_ROWS {
+                members.fill_ids(&keys)?;
+                keys.clear();
+            }
         }
-        let mut members = Self { entries: Vec::new(), new_names: Vec::new() };
-        for ((entry, key), id) in entries.iter_mut().zip(&keys).zip(parse_known(&keys)) {
-            entry.id = id.or_else(|| members.parse_id(key.as_any().as_borrowed()).ok())?;
+        members.fill_ids(&keys)?;
+        Some(members)
+    }
+
+    /// Set the ids of the last entries, one for each key.
+    fn fill_ids(&mut self, keys: &[Borrowed<'_, 'py, PyString>]) -> Option<()> {
+        let first = self.entries.len() - keys.len();
+        for (at, (key, id)) in keys.iter().zip(parse_known(keys)).enumerate() {
+            self.entries[first + at].id = id.or_else(|| self.parse_id(key.as_any().as_borrowed()).ok())?;
         }
-        Some(Self { entries, ..members })
+        Some(())
     }
 
     /// Convert any dict, or raise the error of its first malformed row.
