@@ -17,6 +17,7 @@ from typing import Final, NamedTuple
 
 from benches.common.page import ROOT, Row, Section, check_bars, describe_origin
 from benches.common.ratio import Ratio
+from benches.gossip.map_calls import measure_calls
 from benches.program import Skipped, WorkMissing, install
 
 MEMBERS: Final = 10
@@ -181,4 +182,5 @@ def measure_map(rounds: int, *, is_quick: bool) -> Section:
                 changes = random_changes(min(workload.writers, members), steps * workload.size)
                 costs.append([cluster.run(changes, workload.size, workload.interval) for cluster in clusters])
             rows += describe(workload, *zip(*costs, strict=True))
+    rows += measure_calls(rounds, is_quick=is_quick)
     return Section("shared-map", describe_origin("bench-core"), rows, str(skipped))

@@ -266,7 +266,6 @@ impl Engine {
         let has_pushed = self.push_map();
         self.replica().is_push_scheduled = has_pushed;
         if has_pushed {
-            self.expire_map();
             let writers = 1 + self.map.peers.values().filter(|peer| peer.last_push.is_some_and(is_recent)).count();
             self.map.push_pause = pause.min(PAUSE_PER_WRITER * writers as f64).clamp(PUSH_PAUSE.0, PUSH_PAUSE.1);
             self.schedule(self.map.push_pause, Timer::MapPush);
@@ -288,6 +287,7 @@ impl Engine {
             let push = MapMessage::Push(batch);
             holders.iter().for_each(|id| self.send_map(id, &push, self.push_transport()));
         }
+        self.expire_map();
         true
     }
 

@@ -194,7 +194,7 @@ fn a_registry_is_right_after_any_faults() {
             let seconds = cluster.pick(&[0.0, 3.0, 20.0]);
             cluster.run(seconds);
             cluster.crash(node);
-            cluster.join(node);
+            cluster.start(node, 0..6);
             keys[node] = 6 * round + node;
             cluster.lease(EPHEMERAL, node, keys[node]);
             cluster.world.group(0..cut, 0);
