@@ -21,6 +21,7 @@ const SOURCE_TIMEOUT: f64 = 20.0;
 /// State of a replica that is not loaded yet.
 #[derive(Debug, Clone)]
 pub(super) struct Loading {
+    /// Time of the opening, or of the join if that is later.
     since: Time,
     sources: BTreeSet<Writer>,
     /// Latest time at which a source was reachable.
@@ -77,14 +78,18 @@ impl Engine {
 
     /// End the loading once the replica has a copy, or no member can have one. Notify the application if the sources are lost.
     pub(super) fn check_map_loaded(&mut self) {
-        let (now, has_source) = (self.clock.now, self.map_sources().next().is_some());
+        let (now, has_source, awaits_join) = (self.clock.now, self.map_sources().next().is_some(), self.awaits_join());
         let Some(loading) = &mut self.map.loading else { return };
+        if awaits_join {
+            loading.since = now;
+        }
         if has_source {
             loading.source_seen_at = now;
         }
         let (has_copy, has_met_source) = (loading.has_copy, !loading.sources.is_empty());
         let (waited, absence) = (now.since(loading.since), now.since(loading.source_seen_at));
-        let have_all_answered = self.possible_holders().next().is_none();
+        // A copy can precede the join, and then lacks the ephemeral entries of the members that this node does not know yet.
+        let have_all_answered = !awaits_join && self.possible_holders().next().is_none();
         let is_loaded = if has_copy {
             self.map.repairs.is_idle() && (have_all_answered || waited >= SILENCE_TIMEOUT)
         } else if has_met_source {
@@ -93,7 +98,7 @@ impl Engine {
             replica.set_lost_source(!is_accepted && absence >= SOURCE_TIMEOUT);
             is_accepted
         } else {
-            let has_joined = !self.awaits_join() && !self.is_shut_out() && !self.awaits_former_cluster();
+            let has_joined = !self.is_shut_out() && !self.awaits_former_cluster();
             let is_waiting = waited < UNREACHABLE_WAIT && self.peers.ids().iter().any(|id| self.map_peer(id).is_none());
             has_joined && have_all_answered && !is_waiting
         };

@@ -214,12 +214,12 @@ fn restarts_of_workers_do_not_fill_the_map() {
     let mut cluster = Cluster::new(2, 0);
     for start in 0..2_000 {
         cluster.join(2);
-        cluster.write_for(EPHEMERAL, 2, 100 * start..100 * (start + 1), Some(&[0; 1_000])).unwrap();
-        cluster.wait_for_keys(5.0, 0..3, 100 * start..100 * (start + 1));
+        cluster.write_for(EPHEMERAL, 2, start..start + 1, Some(&[0; 60_000])).unwrap();
+        cluster.wait_for_keys(5.0, 0..3, start..start + 1);
         cluster.crash(2);
     }
     cluster.wait_for_keys(DETECTION, 0..2, 0..0);
     cluster.converge(5.0);
     let bytes = cluster.traffic(|cluster| cluster.join(2));
-    assert!(bytes < 4_500_000, "{bytes}"); // the most tombstones that a map keeps
+    assert!(bytes < 100_000, "{bytes}"); // 30 for each tombstone
 }
