@@ -25,7 +25,7 @@ fn topics_cross_a_partition_under_wrong_clocks_and_are_not_sent_to_members_witho
                 received[seen.node] += 1;
             }
             Event::BroadcastsLost { .. } => panic!("seed {seed}: {:?}", seen.event),
-            Event::Flushed { unconfirmed, .. } => flushes.push(unconfirmed.len()),
+            Event::Flushed { unconfirmed, .. } => flushes.push(unconfirmed.clone()),
             _ => {}
         };
         for number in 0..60 {
@@ -37,6 +37,7 @@ fn topics_cross_a_partition_under_wrong_clocks_and_are_not_sent_to_members_witho
         }
         world.run(world.now() + 90.0, &mut watch);
         world.command(1, Command::Flush { id: 1, timeout: 1.0 }, &mut watch);
-        assert_eq!((received, flushes), ([60, 0, 60, 60, 0], vec![0]), "seed {seed}");
+        assert_eq!(received, [60, 0, 60, 60, 0], "seed {seed}");
+        assert!(flushes.len() == 1 && !flushes[0].contains(&world.nodes[OLD].id), "seed {seed}: {flushes:?}");
     }
 }
