@@ -331,6 +331,8 @@ async def test_admin_console_lists_the_same_health_issue_of_several_nodes_once(b
         full = ["the disk is full", "a, b", "Make room"]
         one, other = await page.evaluate(script, ["unreachable"])
         assert [one, other[:2]] == [full, ["unreachable", "c"]]
+        one, other = await page.evaluate(script, ["hidden"])
+        assert [one, other[:2]] == [full, ["hidden after a failure", "c"]]
         cut, same, silent = await page.evaluate(script, ["alive"])  # from here, but not from a
         assert [cut, same, silent[:2]] == [["c cannot be reached", "a", "Look"], full, ["does not answer", "c"]]
         *_, dead = await page.evaluate(script, ["dead"])

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from palaver.cli.doctor.members import _query_members, check_size
+from palaver.cli.doctor.members import _query_members, check_reachability, check_size
 
 
 async def test_doctor_command_retries_its_query_until_a_new_cluster_member_is_connected() -> None:
@@ -21,3 +21,11 @@ def test_doctor_warns_beyond_the_supported_size() -> None:
     assert not [*check_size(256)]
     (finding,) = check_size(257)
     assert "257 members" in finding.message and not finding.is_wrong
+
+
+def test_doctor_only_warns_about_a_member_that_is_hidden_after_its_return() -> None:
+    report = {"members": 3, "unreachable": ["c"], "suspected": [], "partitionSuspected": False, "seeds": "joined"}
+    (gone,) = check_reachability(report | {"findings": ["out of reach"]})
+    (hidden,) = check_reachability(report | {"findings": ["hidden"], "hidden": ["c"]})
+    assert gone.is_wrong and "run or are replaced" in gone.message
+    assert not hidden.is_wrong and "restarts and stalls (c)" in hidden.message

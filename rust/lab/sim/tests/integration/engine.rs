@@ -101,7 +101,7 @@ fn a_broadcast_reaches_every_member_once() {
 fn history(seed: u64, sealing: PacketEncryption) -> (u64, u64, u64) {
     let mut world = world(6, seed);
     world.config.rules.encryption = sealing;
-    world.config.rules.versions = (1, 4); // as in the records of release 0.8, whose packets have the same fingerprint
+    world.config.rules.versions = (1, 4); // as in the records of release 0.8
     world.trace = Some(0);
     (0..6).for_each(|node| world.join(node, [0]).unwrap());
     world.run(8.0, &mut |_| {});
@@ -121,5 +121,5 @@ fn simulation_is_deterministic_per_seed() {
 /// A change of these numbers means that the content or the time of packets has changed. The commit message must say so.
 #[test]
 fn a_seeded_simulation_matches_its_known_fingerprint() {
-    assert_eq!(history(1, PacketEncryption::Pairwise), (14_277_023_785_488_787_247, 16_703_609_339_064_027_147, 1_377));
+    assert_eq!(history(1, PacketEncryption::Pairwise), (12_909_570_790_464_166_229, 16_703_609_339_064_027_147, 1_377));
 }

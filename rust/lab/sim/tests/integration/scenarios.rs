@@ -118,8 +118,11 @@ fn a_late_node_record_renewal_does_not_delay_the_convergence_that_the_simulator_
 
 #[test]
 fn simulator_does_not_count_views_as_converged_while_any_node_omits_a_member() {
-    let report = chaos(2, 130.0); // the first node hides no member after 4 s
-    assert!((60.0..65.0).contains(&report.measures["one_view"]), "{:?}", report.measures);
+    let flapping = "title = 'flapping'\nnodes = 8\nseconds = 160\n\
+                    [[faults]]\nkind = 'links'\nat = 5\nnodes = 1\ninbound_loss = 1.0\nflip = 6\nuntil = 83";
+    let report = run(&Scenario::from_toml(flapping).unwrap(), 1, Options::default(), &mut |_| true).unwrap();
+    assert!(report.samples.iter().any(|sample| (90.0..100.0).contains(&sample.at) && sample.views == 1));
+    assert!((55.0..65.0).contains(&report.measures["one_view"]), "{:?}", report.measures);
 }
 
 #[test]
