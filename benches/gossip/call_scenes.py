@@ -408,10 +408,7 @@ async def build_lone_member(size: Size) -> AsyncIterator[Variables]:
             ids = [f"{('services', 'flags')[at % 2]}/{random_uuid()}" for at in range(size.living)]
             for key in ids:
                 shared.set(key, PAYLOAD)
-            yield {
-                "ids": ids, "lone": driver, "cluster": cluster, "shared": shared, "administrator": administrator,
-                "plain": dict.fromkeys(ids, PAYLOAD),
-            }  # fmt: skip
+            yield {"ids": ids, "lone": driver, "cluster": cluster, "shared": shared, "administrator": administrator}
 
 
 LONE_MEMBER: Final = Scene("keys", build_lone_member, (Size(5_000), Size(50_000)), [
@@ -419,8 +416,7 @@ LONE_MEMBER: Final = Scene("keys", build_lone_member, (Size(5_000), Size(50_000)
     "ClusterDriver.drain(lone)", "ClusterDriver.release(lone)", "ClusterDriver.beat(lone)",
     Call("ClusterDriver.ban(lone, x)", "(sign_ban(administrator, 'palaver', KeyManager().node_id) for _ in range(n))"),
     "x = ClusterDriver(KeyManager()); ClusterDriver.start(x, '127.0.0.1:0'); ClusterDriver.leave(x); ClusterDriver.close(x)",
-    Call("list(shared.keys('services/'))", plain="[key for key in plain if key.startswith('services/')]", bars=(2, 1),
-         label="keys of a `SharedMap` with a prefix that half of them have"),
+    "list(shared.keys('services/'))",
     "shared[x]", "shared.get(x)", "x in shared", "len(shared)", "list(shared)", "list(shared.items())", "list(shared.values())",
     "shared.set(x, PAYLOAD)", "shared.delete(x); shared.set(x, PAYLOAD)", "shared.changes()",
     Call("next(changes)", before="changes = shared.changes()"), Call("await anext(changes)", before="changes = shared.changes()"),
