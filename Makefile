@@ -251,6 +251,8 @@ REFUSE_ARGS = $(if $(ARGS),$(error make $@ takes no ARGS, only SEEDS and FIRST))
 soak-cluster:
 	$(REFUSE_ARGS)
 	cargo run -q --release -p palaver-sim --bin palaver-soak -- $(or $(SEEDS),5000) $(or $(FIRST),0)
+	SEEDS=60 PYO3_NO_PYTHON=1 cargo test -q --workspace --features pyo3/extension-module --test simulations -- \
+		--include-ignored shared_map::leases shared_map::loading
 
 soak-rooms: $(VENV)/.tools
 	$(REFUSE_ARGS)
