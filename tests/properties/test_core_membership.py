@@ -1,5 +1,6 @@
 """The native MembershipTable against the naive model, and the laws of its merge seen from Python."""
 
+import copy
 from contextlib import suppress
 
 from hypothesis import given
@@ -125,6 +126,11 @@ EDITS = [
     lambda members: members.update(other=None),
     lambda members: (members.popitem(), members.setdefault("other", None)),
     lambda members: members.clear(),
+    lambda members: members.__delitem__(next(iter(members))),
+    lambda members: members.__ior__({"other": None}),
+    lambda members: members.pop(next(iter(members))),
+    lambda members: members.setdefault("other", None),
+    lambda members: members.popitem(),
 ]
 
 
@@ -136,7 +142,7 @@ def test_members_is_a_current_dict_of_the_callers_own_whatever_happens_to_earlie
             getattr(table, verb)(*given_, now=now)
         if use == "skip":
             continue
-        assert type(table.members) is dict
+        assert isinstance(table.members, dict) and type(copy.copy(table.members)) is dict
         assert list(table.members.items()) == list(table.snapshot().items())
         assert all(members == snapshot for members, snapshot in held)
         if use == "hold":

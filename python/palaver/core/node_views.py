@@ -23,6 +23,38 @@ class SignedMembers(dict[str, Row]):
     """Cluster name and encoded records."""
 
 
+class _MembersCopy(dict[str, Row]):
+    """Result of a table's `members`. A copy or pickle is a plain dict."""
+
+    __slots__ = ()
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return dict, (dict(self),)
+
+
+def _changing(method: Callable[..., Any]) -> Any:
+    @wraps(method)
+    def call(self: _MembersCopy, /, *arguments: Any, **items: Any) -> Any:
+        self.__class__ = _MembersCopy
+        return method(self, *arguments, **items)
+
+    return call
+
+
+class UnchangedMembers(_MembersCopy):
+    """Result of `members` until the program changes it. The table reuses such a dict once the program no longer refers to it."""
+
+    __slots__ = ()
+    __setitem__ = _changing(dict.__setitem__)
+    __delitem__ = _changing(dict.__delitem__)
+    __ior__ = _changing(dict.__ior__)
+    clear = _changing(dict.clear)
+    pop = _changing(dict.pop)
+    popitem = _changing(dict.popitem)
+    setdefault = _changing(dict.setdefault)
+    update = _changing(dict.update)
+
+
 def _after_sorting[Method: Callable[..., Any]](method: Method, *, writes: bool = False) -> Method:
     """Wrap a method of dict whose result depends on the order of the rows. `writes`: the method can store a value."""
 

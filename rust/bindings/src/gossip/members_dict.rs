@@ -50,7 +50,7 @@ impl MembersDict {
         table: &GilAwareMutex<gossip::MembershipTable>,
     ) -> PyResult<Bound<'py, PyDict>> {
         // Only the first call of each can release the GIL.
-        let (is_supported, _) = (ReusedDict::is_supported(py), status_text(py, Status::Alive));
+        let (empty, _) = (ReusedDict::empty(py)?, status_text(py, Status::Alive));
         let table = table.lock(py);
         // Nothing below releases the GIL before the new dict is kept, so no change of another thread goes unmarked.
         let previous = self.0.with(py, Option::take); // dropped last, because the program's own values can have finalizers
@@ -60,7 +60,7 @@ impl MembersDict {
         {
             (dict, kept.stale.iter().filter_map(|id| table.get(id)).collect(), kept.long_names.is_some())
         } else {
-            (PyDict::new(py), table.iter().collect(), false)
+            (empty, table.iter().collect(), false)
         };
         let max_stale = table.len();
         drop(table);
@@ -69,11 +69,9 @@ impl MembersDict {
             has_hex = has_hex || key.len()? == 32;
             dict.set_item(key, row(py, entry))?;
         }
-        if is_supported {
-            let long_names = has_hex.then(count_long_names);
-            let new = ReusedDict::keep(&dict).map(|dict| KeptRows { dict, stale: Vec::new(), max_stale, long_names });
-            self.0.with(py, |kept| *kept = new);
-        }
+        let long_names = has_hex.then(count_long_names);
+        let new = KeptRows { dict: ReusedDict::keep(&dict), stale: Vec::new(), max_stale, long_names };
+        self.0.with(py, |kept| *kept = Some(new));
         Ok(dict)
     }
 

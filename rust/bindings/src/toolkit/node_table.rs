@@ -173,11 +173,11 @@ impl NodeTable {
             Some(updated) => updated,
             None => {
                 let changes = rows_since(None);
-                (write_rows(PyDict::new(py), &changes.rows)?, changes.version)
+                (write_rows(ReusedDict::empty(py)?, &changes.rows)?, changes.version)
             }
         };
-        let new = ReusedDict::is_supported(py).then(|| ReusedDict::keep(&dict)).flatten().map(|kept| (kept, version));
-        drop(self.members.with(py, |members| std::mem::replace(members, new)));
+        let new = (ReusedDict::keep(&dict), version);
+        drop(self.members.with(py, |members| members.replace(new)));
         Ok(dict)
     }
 
