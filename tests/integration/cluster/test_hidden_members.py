@@ -163,7 +163,7 @@ def test_reports_tell_a_hidden_node_from_one_that_is_gone(tmp_path: Path) -> Non
             options = "--url", asked.http, "--admin-token", ADMIN_TOKEN
             listed = {member["name"]: (member["status"], member.get("hidden")) for member in asked.members()}
             assert listed == {"a": ("alive", None), "b": ("alive", None), "c": ("unreachable", True)}
-            assert metrics(asked.http)[f"palaver_cluster_{gauge}"] == 1
+            poll_until(lambda url=asked.http, name=f"palaver_cluster_{gauge}": metrics(url)[name] == 1)
             assert "hidden" in palaver("members", *options)
             assert finding in palaver("reachability", *options, code=1)
             assert finding in run("doctor", "--state-dir", str(tmp_path / asked.name / "state")).stdout
