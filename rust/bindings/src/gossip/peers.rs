@@ -43,7 +43,7 @@ impl<'py> FromPyObject<'_, 'py> for TagFilter {
     type Error = PyErr;
 
     fn extract(object: Borrowed<'_, 'py, PyAny>) -> PyResult<Self> {
-        let error = |_| PyTypeError::new_err(format!("`tags` must map strings to strings, not {:?}", &*object));
+        let error = |_| PyTypeError::new_err(format!("`tags` must map strings to strings, not {:?}", *object));
         Self::pairs(object).map(Self).map_err(error)
     }
 }
