@@ -1,7 +1,7 @@
 import asyncio
-import os
 import sqlite3
 import sys
+from contextlib import suppress
 
 from palaver_core import AsyncCluster, BroadcastReceived
 
@@ -12,8 +12,8 @@ cache = {}
 
 
 async def show_services(registry):
-    async for key, pid in registry.changes(prefix="services/"):
-        print(key, "is gone" if pid is None else f"is process {pid.decode()}")
+    async for _ in registry.changes(prefix="services/"):
+        print("running:", *sorted(name.decode() for name in registry.values(prefix="services/")))
 
 
 async def invalidate(changed_prices):
@@ -42,9 +42,10 @@ async def main(name):
     async with asyncio.TaskGroup() as tasks, AsyncCluster(ADDRESSES, seeds=ADDRESSES, cluster="shop") as cluster:
         tasks.create_task(invalidate(cluster.subscribe("prices")))
         registry = await cluster.shared_map()
-        registry.set(f"services/{name}", b"%d" % os.getpid(), ephemeral=True)
+        registry.set(f"services/{cluster.node_id}", name.encode(), ephemeral=True)
         tasks.create_task(show_services(registry))
         await serve(cluster)
 
 
-asyncio.run(main(sys.argv[1]))
+with suppress(KeyboardInterrupt):
+    asyncio.run(main(sys.argv[1]))

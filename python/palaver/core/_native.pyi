@@ -839,6 +839,7 @@ class ClusterDriver:
     With ``subscribe``, the node asks each member where its broadcasts begin, and reports ``Subscribed``. From there on, each
     broadcast arrives or is reported by ``BroadcastsLost`` or ``StreamInterrupted``, even if its sender did not know this node.
     With ``wait_for_readers``, broadcasts wait for every reachable reader, instead of giving up on one that delays the others.
+    The node then also waits for each of its own subscribers of topics.
 
     ``program`` names the program. A node that searches for lost members does not merge with an unrelated program at their
     addresses. Without ``cluster`` and admission rules, the default stands for the main script and the calling file.

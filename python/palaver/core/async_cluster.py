@@ -10,6 +10,7 @@ import threading
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from time import monotonic
 from typing import Any, Final, Self, TypedDict, Unpack
@@ -46,6 +47,7 @@ from palaver.core.events import (
 from palaver.core.followers import MAP, Followers
 from palaver.core.join_status import JoinStatus, is_ip_address, restate_for_secret
 from palaver.core.program import identify_program
+from palaver.core.shards import AsyncShards, Shares
 from palaver.core.shared_map import SharedMap
 from palaver.core.subscription import Subscription
 from palaver.core.types import EngineSetting
@@ -326,36 +328,34 @@ class AsyncCluster:
         self._driver.set_tags(dict(tags))
         self._loop.call_soon_threadsafe(self._view_changed.set)  # a member gets no `ViewChanged` for its own tags
 
-    async def shards[Key: str | bytes](
+    def shards[Key: str | bytes](
         self, keys: Iterable[Key], *, tags: Mapping[str, str] | None = None
     ) -> AsyncIterator[tuple[frozenset[Key], frozenset[Key]]]:
-        """Yield the keys that this member has gained and lost, among the living members with all of `tags`. This is no lock.
+        """Iterate over the keys that this member gains and loses, among the living members with all of `tags`. This is no lock.
 
         A member owns no keys before its join, while it is hidden, and from its departure on. Raise StoppedError if it has stopped
         without `leave`.
         """
-        if isinstance(keys, str | bytes):
-            raise TypeError("`keys` must be a collection of keys: put a single key into a list")
-        keys, owned, owners = list(keys), frozenset[Key](), list[str]()
+        shares = Shares(keys)
+        return AsyncShards(shares, partial(self._wait_for_shares, shares, tags))
+
+    async def _wait_for_shares(self, shares: Shares[Any], tags: Mapping[str, str] | None) -> None:
+        """Return when the due keys differ from the owned ones, or the member is leaving."""
         while True:
             await self._slice.share()
-            previous, owners, recheck = owners, [], None
+            owners, recheck = list[str](), None
             if (self.has_joined or not self._seeds) and not self._is_leaving:
                 with suppress(StoppedError):
                     if not (owners := self._driver._select_ids(tags, "alive")) and tags:
                         owners, recheck = self._hidden_owners(tags), HIDDEN_OWNERS_SECONDS
-            if owners != previous:
-                before, owned = owned, frozenset(self._driver._own_keys(keys, owners))
-                if owned != before:
-                    yield owned - before, before - owned
-            elif self._is_leaving:
+            shares.divide(self._driver, owners)
+            if shares.due != shares.owned or self._is_leaving:
                 return
-            else:
-                self._check_running()
-                self._view_changed.clear()
-                with suppress(TimeoutError):
-                    async with asyncio.timeout(recheck):
-                        await self._view_changed.wait()
+            self._check_running()
+            self._view_changed.clear()
+            with suppress(TimeoutError):
+                async with asyncio.timeout(recheck):
+                    await self._view_changed.wait()
 
     def _hidden_owners(self, tags: Mapping[str, str]) -> list[str]:
         """Return the ids of the members with `tags` if all are hidden in a working cluster, so that their keys have owners."""
@@ -401,10 +401,11 @@ class AsyncCluster:
         With a `topic` of up to 255 bytes, only the subscribers of that topic get the broadcast.
         """
         if monotonic() < self._slice.ends_at:
-            try:  # `_with_room` costs more than a small broadcast
-                self._driver.broadcast(
-                    payload if type(payload) is bytes else _as_bytes(payload), urgent=urgent, topic=topic
-                )
+            try:  # `_with_room` costs more than a small broadcast, and keyword arguments add to that cost
+                if topic is None and urgent is False and type(payload) is bytes:
+                    self._driver.broadcast(payload)
+                else:
+                    self._driver.broadcast(_as_bytes(payload), urgent=urgent, topic=topic)
             except CapacityError, StoppedError:
                 pass
             else:
@@ -505,6 +506,8 @@ class AsyncCluster:
     def subscribe(self, topic: str) -> Subscription:
         """Return an iterator over the broadcasts with this topic that arrive from now on. Each subscription gets all of them."""
         self._check_running()
+        if not isinstance(topic, str):
+            raise TypeError(f"a topic must be a str, not {type(topic).__name__}")
         return Subscription(self._followers, TopicReader(self._driver, topic))
 
     def __aiter__(self) -> AsyncIterator[Event]:

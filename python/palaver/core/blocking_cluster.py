@@ -8,9 +8,10 @@ import os
 import selectors
 import sys
 import threading
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Coroutine, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
+from functools import cache
 from queue import SimpleQueue
 from typing import Any, Final, Self, Unpack
 
@@ -18,6 +19,7 @@ from palaver.core._native import ClusterDriver, KeyManager
 from palaver.core.async_cluster import AsyncCluster, ClusterOptions, Payload, run_call
 from palaver.core.errors import ArgumentError, CapacityError, RequestError, StoppedError
 from palaver.core.events import Event, Member, Stopped
+from palaver.core.shards import BlockingShards, Shares
 from palaver.core.shared_map import SharedMap
 from palaver.core.subscription import Subscription
 
@@ -184,17 +186,17 @@ class BlockingCluster:
     def shards[Key: str | bytes](
         self, keys: Iterable[Key], *, tags: Mapping[str, str] | None = None
     ) -> Iterator[tuple[frozenset[Key], frozenset[Key]]]:
-        """Yield the keys that this member has gained and lost, as `AsyncCluster.shards` does. This is no lock."""
-        thread, owned = self._started_thread(), frozenset[Key]()
-        changes = thread.cluster.shards(keys, tags=tags)
-        with suppress(StoppedError):  # the loop can end before it has reported the last loss
-            while change := thread.call(_next_item(changes)):
-                owned ^= change[0] | change[1]
-                yield change
-        if owned:
-            yield frozenset(), owned
-        if thread.departure is None:
-            thread.cluster._check_running()
+        """Iterate over the keys that this member gains and loses, as with `AsyncCluster.shards`. This is no lock."""
+        shares, started = Shares(keys), cache(self._started_thread)  # the first wait chooses the start of the member
+
+        def wait() -> None:
+            started().call(self._cluster._wait_for_shares(shares, tags))
+
+        def check_left() -> None:
+            if started().departure is None:
+                self._cluster._check_running()
+
+        return BlockingShards(shares, wait, check_left)
 
     def shared_map(self, timeout: float | None = 10.0, *, accept_partial: bool = False) -> SharedMap:
         """Return the cluster's map. The first call of each start waits for a copy, and can raise TimeoutError."""
@@ -390,10 +392,6 @@ class _MemberThread(threading.Thread):
             log.warning("a cluster member has left before `on_event` had handled all events")
             is_complete = self.cluster._has_lost_only_map = False
         return is_complete
-
-
-async def _next_item[T](iterator: AsyncIterator[T]) -> T | None:
-    return await anext(iterator, None)
 
 
 def _cancel_task_of(coroutine: Coroutine[Any, Any, Any]) -> None:

@@ -3,7 +3,7 @@
 import asyncio
 import logging
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Sized
 from time import monotonic
 from typing import Final, Self
 
@@ -40,6 +40,8 @@ class EventLog:
         """Events that no reader has taken. A run has one entry for each of its broadcasts."""
         self.backlogs: dict[int, deque[Event]] = {}
         """Events that each reader still lacks, although another reader has taken them, by the id of the queue."""
+        self.shortcut: Sized = ()
+        """`unread` while there is only one reader and it has no backlog, so that it may take events directly. Otherwise empty."""
         self.has_started = False
         self.has_ended = False
         """Whether no further event will be added."""
@@ -68,10 +70,9 @@ class EventLog:
             del self.unread[next(at for at, queued in enumerate(self.unread) if not isinstance(queued, MESSAGES))]
         self.unread.append(event)
 
-    def take(self) -> Event:
-        """Remove the oldest unread event, and free its room."""
-        event = self.unread.popleft()
-        if type(event) is BroadcastRun:
+    def release(self, event: Event | BroadcastRun) -> Event:
+        """Free the room of an entry that has been removed from `unread`, and return its event."""
+        if isinstance(event, BroadcastRun):
             return event.take()
         if self._own_bytes and isinstance(event, MessageReceived) and event.origin == self._node_id:
             self._own_bytes -= len(event.payload) + OWN_MESSAGE_OVERHEAD
@@ -97,9 +98,10 @@ class EventLog:
             elif MAX_LEAD in map(len, backlogs := tuple(self.backlogs.values())):
                 await self._wait_for_slowest(backlog)
             else:
-                event = self.take()
+                event = self.release(self.unread.popleft())
                 for queue in backlogs:
                     queue.append(event)
+                self.shortcut = self.unread if len(backlogs) == 1 else ()
         if len(backlog) == MAX_LEAD:
             self.has_news.set()
         return backlog.popleft()
@@ -131,6 +133,7 @@ class EventReader:
         self._events = events
         self._backlog: deque[Event] = deque(max(tuple(events.backlogs.values()), key=len, default=()))
         events.backlogs[id(self._backlog)] = self._backlog
+        events.shortcut = ()
         self._slice = time_slice
         self._awaits_others = awaits_others
 
@@ -145,18 +148,16 @@ class EventReader:
     async def __anext__(self) -> Event:
         """Return the next event. The last one is `Stopped`."""
         events = self._events
+        if events.shortcut and monotonic() < self._slice.ends_at:
+            event = events.unread.popleft()
+            return event.take() if type(event) is BroadcastRun else events.release(event)
         try:
             if self._awaits_others:
                 self._awaits_others = False
                 await asyncio.sleep(0)
             elif monotonic() >= self._slice.ends_at and (events.unread or self._backlog):
                 await self._slice.share()
-            if self._backlog or len(events.backlogs) > 1 or not events.unread:
-                return await events.read(self._backlog)
-            if type(run := events.unread[0]) is BroadcastRun:  # as in `take`, whose call would slow down a busy reader
-                events.unread.popleft()
-                return run.take()
-            return events.take()
+            return await events.read(self._backlog)
         except BaseException:
             del self  # the traceback of a cancelled wait must not keep this reader, which would hold up the others
             raise

@@ -138,6 +138,7 @@ impl Driver {
     /// Bind the sockets, read the saved state and start the node. If any step fails, everything is released.
     pub fn start(settings: Settings) -> Result<Self, StartError> {
         settings.check()?;
+        let subscribers = Subscribers::new(settings.queue, settings.config.waits_for_readers);
         let events = Arc::new(EventQueue::new(settings.queue).map_err(StartError::System)?);
         let (disk, restored) = match &settings.state_dir {
             None => (None, RestoredState::default()),
@@ -173,7 +174,7 @@ impl Driver {
         let shared = Arc::new(SharedDriverState {
             events,
             submissions: Submissions::new(&engine),
-            subscribers: Mutex::new(Subscribers::new(settings.queue)),
+            subscribers: Mutex::new(subscribers),
             has_left_unflushed: AtomicBool::new(false),
             heartbeats: AtomicU64::new(0),
             members_version: AtomicU64::new(0),

@@ -67,13 +67,15 @@ pub(crate) struct Subscribers {
     /// Subscribers that were idle and have got an event, until the application asks for them.
     pub(crate) woken: BTreeSet<u64>,
     max_weight: usize,
+    /// Whether a stalled subscriber delays the others for as long as it stalls.
+    never_skips: bool,
     last_id: u64,
 }
 
 impl Subscribers {
     /// Create an empty set. Each queue will have room for messages of `max_weight`.
-    pub(crate) fn new(max_weight: usize) -> Self {
-        Self { max_weight, ..Self::default() }
+    pub(crate) fn new(max_weight: usize, never_skips: bool) -> Self {
+        Self { max_weight, never_skips, ..Self::default() }
     }
 
     pub(crate) fn add(&mut self, topic: Topic<'_>) -> u64 {
@@ -94,15 +96,15 @@ impl Subscribers {
 
     /// Return the room for further broadcasts, and begin to skip the subscribers that have stalled others for too long.
     pub(crate) fn room(&mut self, clock: impl Fn() -> f64) -> usize {
-        let Self { by_id, busy, max_weight, .. } = self;
+        let Self { by_id, busy, max_weight, never_skips, .. } = self;
         busy.retain(|id| by_id.get(id).is_some_and(|subscriber| subscriber.weight > 0));
         let full = busy.iter().filter(|id| by_id[id].weight >= *max_weight).count();
-        let (has_others, mut fullest) = (full < by_id.len(), 0);
+        let (may_skip, mut fullest) = (full < by_id.len() && !*never_skips, 0);
         for id in busy.iter() {
             let Some(subscriber) = by_id.get_mut(id) else { continue };
             if subscriber.weight >= *max_weight {
                 let now = clock();
-                subscriber.is_skipped |= now - *subscriber.stalled_at.get_or_insert(now) >= MAX_STALL && has_others;
+                subscriber.is_skipped |= now - *subscriber.stalled_at.get_or_insert(now) >= MAX_STALL && may_skip;
             }
             fullest = fullest.max(if subscriber.is_skipped { 0 } else { subscriber.weight });
         }
@@ -168,7 +170,7 @@ mod tests {
 
     #[test]
     fn each_subscriber_gets_the_broadcasts_of_its_topic_and_all_gaps() {
-        let mut subscribers = Subscribers::new(8);
+        let mut subscribers = Subscribers::new(8, false);
         let [first, second, other] = ["a", "a", "ab"].map(|topic| subscribers.add(Topic::new(topic).unwrap()));
         let gap = Event::BroadcastsLost { origin: ORIGIN, epoch: 1, lane: Lane::Topic, first: 3, count: 2 };
         assert!(!subscribers.deliver(vec![sent("b", 0)]));
@@ -182,8 +184,18 @@ mod tests {
     }
 
     #[test]
+    fn a_node_that_waits_for_readers_never_skips_a_subscriber() {
+        let mut subscribers = Subscribers::new(1, true);
+        for topic in ["a", "b"] {
+            subscribers.add(Topic::new(topic).unwrap());
+        }
+        subscribers.deliver(vec![sent("a", 0)]);
+        assert_eq!([0.0, 100.0].map(|now| subscribers.room(|| now)), [0, 0]);
+    }
+
+    #[test]
     fn a_stalled_subscriber_misses_broadcasts_only_after_it_has_delayed_another_one() {
-        let mut subscribers = Subscribers::new(2);
+        let mut subscribers = Subscribers::new(2, false);
         let stalled = subscribers.add(Topic::new("a").unwrap());
         subscribers.deliver(vec![sent("a", 0), sent("a", 1), sent("a", 2)]);
         assert_eq!([0.0, 100.0].map(|now| subscribers.room(|| now)), [0, 0]);

@@ -364,16 +364,14 @@ async def test_all_copies_of_the_map_have_all_writes_while_members_restart(tmp_p
 async def test_service_lists_the_living_instances_and_serves_no_stale_price(tmp_path: Path, restarts: int) -> None:
     write_program("service.py", tmp_path)
     instances: dict[str, Process] = {}
-    registries: dict[str, dict[str, int]] = defaultdict(dict)
+    registries: dict[str, list[str]] = defaultdict(list)
     answers: dict[str, asyncio.Queue[str]] = defaultdict(asyncio.Queue)
 
     async def follow(name: str) -> None:
         async for line in instances[name].stdout:
             match line.decode().split():
-                case [key, "is", "process", pid]:
-                    registries[name][key.removeprefix("services/")] = int(pid)
-                case [key, "is", "gone"]:
-                    registries[name].pop(key.removeprefix("services/"), None)
+                case ["running:", *names]:
+                    registries[name] = names
                 case _:
                     answers[name].put_nowait(line.decode())
 
@@ -393,7 +391,7 @@ async def test_service_lists_the_living_instances_and_serves_no_stale_price(tmp_
                 run_python("service.py", name, folder=tmp_path, secret="")
             )
             readers.create_task(follow(name))
-            living = {name: process.pid for name, process in instances.items()}
+            living = sorted(instances)
             await wait_until(
                 lambda living=living: all(registries[name] == living for name in living), registries.__repr__
             )

@@ -110,6 +110,17 @@ def test_blocking_cluster_loses_all_keys_when_it_leaves() -> None:
     assert list(shards) == [(NOTHING, KEYS)]
 
 
+async def test_shards_continue_after_a_timeout_and_end_when_closed() -> None:
+    async with AsyncCluster(**OPTIONS) as member:
+        shards, closed = member.shards(KEYS), member.shards(KEYS)
+        assert await anext(shards) == (KEYS, NOTHING)
+        with pytest.raises(TimeoutError):
+            await asyncio.wait_for(anext(shards), 0.01)
+        await closed.aclose()
+        assert await anext(closed, None) is None
+    assert [change async for change in shards] == [(NOTHING, KEYS)]
+
+
 async def test_only_members_with_the_tags_own_keys() -> None:
     worker = {"role": "worker"}
     async with AsyncCluster(**OPTIONS) as web, AsyncCluster(seeds=[web.address], **OPTIONS) as member:

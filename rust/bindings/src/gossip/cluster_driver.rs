@@ -487,7 +487,7 @@ impl Drop for ClusterDriver {
 fn forked() -> PyErr {
     StoppedError::new_err(
         "the node was started before a fork and belongs to the parent process: create another ClusterDriver in the child, \
-         or call `shared_map()` again; \
+         or call `shared_map()` or `subscribe()` again; \
          nothing was changed",
     )
 }

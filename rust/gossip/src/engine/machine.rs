@@ -286,6 +286,7 @@ impl Engine {
             self.health.record_failures(1);
             self.output.events.push(Event::Paused(seconds));
             self.resume_map();
+            self.expect_hold_notices();
             if let Some(before) = clock {
                 self.record_moved_heartbeats(&before);
             }

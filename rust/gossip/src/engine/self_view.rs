@@ -4,7 +4,7 @@
 //! |---|---|
 //! | a failure certificate against itself | until a member answers its ping, and for `return_hold` more |
 //! | a notice that it is down, while it reaches nobody | likewise |
-//! | a notice of a hold time, just after its start or return | for that time |
+//! | a notice of a hold time, just after its start, its return or a pause | for that time |
 //!
 //! A *hold notice* is a record in the pings, acks and sync replies of a member that hides the receiver, so a healthy cluster sends none.
 //! Outside the cases above, notices are ignored: a member with a bad network sends them to everyone.
@@ -41,7 +41,7 @@ pub(super) struct SelfView {
     pub(super) is_announced: bool,
     /// Time at which the node learned that it is unreachable, if no member has answered since.
     unanswered_since: Option<Time>,
-    /// Time of the node's latest join or return.
+    /// Time of the node's latest join, return or pause.
     returned_at: Option<Time>,
     /// End of the hold time.
     until: Time,
@@ -88,6 +88,11 @@ impl Engine {
         if !self.is_other_protocol() && (own_side <= other_side || self.has_stable_accuser(certificate)) {
             self.hide_until_answered();
         }
+    }
+
+    /// Accept hold notices after a pause of this node. Without a quorum, no certificate tells the node that the others have missed it.
+    pub(super) fn expect_hold_notices(&mut self) {
+        self.self_view.returned_at = Some(self.clock.now);
     }
 
     fn hide_until_answered(&mut self) {

@@ -105,6 +105,21 @@ fn a_member_that_keeps_flapping_moves_no_keys_and_returns_within_a_minute() {
 }
 
 #[test]
+fn a_paused_member_learns_that_it_is_hidden_although_too_few_are_left_for_a_certificate() {
+    for seed in 1..=10 {
+        let mut world = settled(4, seed);
+        (2..4).for_each(|node| world.crash(node));
+        run_for(&mut world, 10.0);
+        world.block(1, 15.0);
+        run_for(&mut world, 15.0);
+        assert_eq!(key_count(&world, 0), usize::from(KEYS));
+        let is_shared = |world: &World| key_count(world, 0) == usize::from(KEYS) && key_count(world, 1) > 0;
+        assert!(time_with(&mut world, 10, is_shared) <= 1.5, "seed {seed}");
+        assert!(has_single_owners(&world) && key_count(&world, 1) > 0, "seed {seed}");
+    }
+}
+
+#[test]
 fn a_newcomer_hides_a_member_whose_failures_it_has_not_seen() {
     let mut world = settled(4, 1);
     flap(&mut world, 1, false, 5);
