@@ -151,6 +151,13 @@ class ChannelLink:
             own.close()
         self._end_streams(cause)
 
+    async def wait_closed(self) -> None:
+        """Wait until the peer has confirmed the end of the closed data channels, and thus has got the last acknowledgement."""
+        for closing in [*self._closing]:
+            if closing.readyState != "closed":
+                closing.once("close", (is_closed := asyncio.Event()).set)
+                await is_closed.wait()
+
     def hang_up(self, cause: ChannelError) -> None:
         """End the link with its call."""
         self._send_acknowledgement()

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from typing import Final
 
@@ -20,6 +21,8 @@ MAX_NAME_BYTES: Final = 255
 """Maximum length of a name in UTF-8, in bytes."""
 CALL_DELAY_SECONDS: Final = 2.0
 """Time after a join or a hang-up in which the peer can call first, in seconds."""
+CLOSE_SECONDS: Final = 1.0
+"""Time that a leaving client gives its last acknowledgements, which the news of its leave could overtake, in seconds."""
 
 
 class Channels:
@@ -81,6 +84,10 @@ class Channels:
             channel.close()
         for channel in channels:
             await channel.ended.wait()
+        with suppress(TimeoutError):
+            async with asyncio.timeout(CLOSE_SECONDS):
+                for link in [link for links in self._links.values() for link in links.values()]:
+                    await link.wait_closed()
 
     def close(self) -> None:
         while self._remove_listeners:

@@ -180,7 +180,7 @@ class Client:
     async def leave(self, *, keeps_seat: bool = False) -> None:
         """Leave the room, end all media and disconnect. Never raise because of the network.
 
-        Channels get up to 10 s for their acknowledgements first, and calls that wait for their turn up to 2 s.
+        Channels get up to 11 s for acknowledgements in both directions, and calls that wait for their turn up to 2 s.
         With `keeps_seat`, only disconnect. The participant then stays in the room for the grace period, so that another client
         with the same identity can take over.
         """

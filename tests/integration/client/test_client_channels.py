@@ -270,6 +270,22 @@ async def test_reader_that_leaves_right_after_a_message_has_acknowledged_it() ->
         await at_ada.flush()
 
 
+async def test_last_acknowledgement_arrives_before_the_leave_although_its_path_is_slower_than_the_node() -> None:
+    async with meeting() as room:
+        ada, ben = await room.pair()
+        at_ada, at_ben = await open_channels(ada, ben)
+        association, handle = ada.call.pc.sctp, ada.call.pc.sctp._handle_data
+
+        async def handle_late(packet: bytes) -> None:
+            await asyncio.sleep(0.05)
+            await handle(packet)
+
+        association._handle_data = handle_late
+        await at_ada.send("bye")
+        await anext(at_ben)
+        await asyncio.gather(at_ada.flush(), ben.client.leave())
+
+
 async def test_leaving_warns_of_messages_that_are_never_acknowledged(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
