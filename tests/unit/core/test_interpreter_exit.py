@@ -35,7 +35,7 @@ CALLS = {
     "simulation": "inside.set(); simulate('idle', 30)",
     "progress": "simulate('idle', 3, progress=spin)",
     "driver": "driver.root(); inside.set()",
-    "events": "Member.__init__ = spin; driver.members()",
+    "events": "Reachability.__init__ = spin; driver.reachability()",
     "generator": "FanoutStrategy().select_targets((spin() for _ in 'a'), 1)",
 }
 
