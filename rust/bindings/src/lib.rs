@@ -13,7 +13,6 @@ mod arguments;
 mod consensus;
 mod convert;
 mod error;
-mod exit;
 #[cfg(not(feature = "standalone"))]
 mod gateway;
 mod gossip;

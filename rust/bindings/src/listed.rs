@@ -8,7 +8,6 @@ use pyo3::types::{PyDict, PyString};
 
 use crate::convert::{NumberArgument, wrong_type};
 use crate::error::{CoreException, CoreResult};
-use crate::exit;
 
 /// Sequence argument, copied to a Vec. The claimed length is not trusted: `range(10**13)` is a sequence, and `__len__` can be wrong.
 pub(crate) struct ListArgument<T>(pub(crate) Vec<T>);
@@ -19,7 +18,7 @@ impl<'py, T: FromPyObjectOwned<'py>> FromPyObject<'_, 'py> for ListArgument<T> {
     fn extract(object: Borrowed<'_, 'py, PyAny>) -> CoreResult<Self> {
         check_sequence(&object)?;
         let mut list = Vec::new();
-        for item in exit::items(object.try_iter()?) {
+        for item in object.try_iter()? {
             list.try_reserve(1).map_err(|_| Error::Memory { what: "list" })?;
             list.push(item?.extract::<T>().map_err(Into::<PyErr>::into)?);
         }
@@ -36,7 +35,7 @@ pub(crate) fn numbers(sequence: &Bound<'_, PyAny>, count: usize, what: &'static 
         return Err(pairs(length).into());
     }
     let mut list = Vec::with_capacity(count);
-    for number in exit::items(sequence.try_iter()?).take(count + 1) {
+    for number in sequence.try_iter()?.take(count + 1) {
         list.push(number?.extract::<NumberArgument>()?.0);
     }
     if list.len() == count { Ok(list) } else { Err(pairs(list.len()).into()) }

@@ -7,7 +7,6 @@ use pyo3::pybacked::PyBackedBytes;
 use pyo3::types::{PyBytes, PyDict};
 
 use crate::convert::wrong_type;
-use crate::exit;
 
 /// Prefix of encoded payloads, equal to `MARKER` in payloads.py.
 pub(crate) const MARKER: &[u8] = b"\xffpalaver\xff";
@@ -49,5 +48,5 @@ pub(crate) fn decode(data: Bound<'_, PyBytes>) -> PyResult<Bound<'_, PyAny>> {
 /// Call a function of payloads.py.
 #[cold]
 fn convert<'py>(function: &str, value: &Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
-    exit::call(&value.py().import(module_name!("payloads"))?.getattr(function)?, (value,))
+    value.py().import(module_name!("payloads"))?.getattr(function)?.call1((value,))
 }

@@ -15,7 +15,6 @@ use pyo3::types::PyTuple;
 use crate::arguments::{BorrowedBytesArgument, BytesArgument};
 use crate::convert::{DictItems, TextArgument, text, with_rule};
 use crate::error::{ArgumentError, CoreException, CoreResult};
-use crate::exit;
 use crate::listed::ListArgument;
 
 /// Optional argument with a list of Ed25519 public keys.
@@ -137,7 +136,7 @@ pub(crate) fn given_text(given: &Bound<'_, PyAny>) -> PyResult<Option<String>> {
 
 /// Return the text that identifies the calling program.
 pub(crate) fn this_program(py: Python<'_>) -> PyResult<String> {
-    exit::call(&py.import(module_name!("program"))?.getattr("identify_program")?, ())?.extract()
+    py.import(module_name!("program"))?.getattr("identify_program")?.call0()?.extract()
 }
 
 pub(crate) fn program_hash(name: &str) -> u64 {

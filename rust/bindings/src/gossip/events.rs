@@ -5,23 +5,19 @@ use std::os::fd::{AsRawFd, IntoRawFd};
 use palaver_driver::{DriverEvent, JoinProgress, Reachability, TopicEvent};
 use palaver_gossip::engine::{Event, JoinCause, Lane, Member, MemberChange, Payload, RequestFailure, StreamStart};
 use palaver_gossip::{NodeId, Status};
+use pyo3::call::PyCallArgs;
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
 use pyo3::types::{PyBytes, PyDict, PyString, PyTuple, PyType};
 use pyo3::{IntoPyObjectExt, ffi};
 
 use crate::convert::status_text;
-use crate::exit;
 use crate::names::id_text;
 
-fn new_object<'py>(
-    py: Python<'py>,
-    class: &str,
-    args: impl IntoPyObject<'py, Target = PyTuple>,
-) -> PyResult<Bound<'py, PyAny>> {
+fn new_object<'py>(py: Python<'py>, class: &str, args: impl PyCallArgs<'py>) -> PyResult<Bound<'py, PyAny>> {
     static CLASSES: PyOnceLock<Py<PyModule>> = PyOnceLock::new();
     let classes = CLASSES.get_or_try_init(py, || py.import(module_name!("events")).map(Bound::unbind))?;
-    exit::call(&classes.bind(py).getattr(class)?, args)
+    classes.bind(py).getattr(class)?.call1(args)
 }
 
 /// Class `BroadcastReceived`, with the descriptor and the setter of each slot.

@@ -11,7 +11,6 @@ use pyo3::types::{PyDict, PyString, PyType};
 use crate::arguments::{BorrowedBytesArgument, BytesArgument, exactly_one};
 use crate::convert::{self, IncarnationArgument, NumberArgument, StatusArgument, count_or, row, seconds};
 use crate::error::CoreResult;
-use crate::exit;
 use crate::gossip::members_dict::MembersDict;
 use crate::gossip::node_record::NodeRecord;
 use crate::gossip::signed_vitals::SignedVitals;
@@ -52,7 +51,7 @@ impl MembershipTable {
     /// Write the changed members to the table's store or log, if there is one.
     fn persist(&self, py: Python<'_>, changed: impl Iterator<Item = NodeId>) -> PyResult<()> {
         let Some(writer) = self.writer.get() else { return Ok(()) };
-        exit::call(writer.bind(py), (changed.map(|id| id_text(py, &id)).collect::<Vec<_>>(),)).map(drop)
+        writer.bind(py).call1((changed.map(|id| id_text(py, &id)).collect::<Vec<_>>(),)).map(drop)
     }
 
     /// Return the time of a change: the given one, or the current one.

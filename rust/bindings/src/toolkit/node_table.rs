@@ -3,15 +3,15 @@
 use palaver_gossip::engine::{Row, RowChanges, RowsVersion};
 use palaver_gossip::{self as gossip, Error, MemberEntry, NodeId, Status, Time};
 use palaver_toolkit::{self as toolkit, Observation, ViewError};
+use pyo3::call::PyCallArgs;
 use pyo3::intern;
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
-use pyo3::types::{PyDict, PyString, PyTuple};
+use pyo3::types::{PyDict, PyString};
 
 use crate::arguments::{BorrowedBytesArgument, BytesArgument};
 use crate::convert::{self, IncarnationArgument, NumberArgument, StatusArgument, random, seconds, status_text};
 use crate::error::{ArgumentError, CoreException, CoreResult, SignatureError};
-use crate::exit;
 use crate::gossip::membership::Merged;
 use crate::gossip::node_record::NodeRecord;
 use crate::gossip::signed_vitals::SignedVitals;
@@ -34,11 +34,11 @@ impl From<ViewError> for CoreException {
 pub(crate) fn node_view<'py>(
     py: Python<'py>,
     function: &str,
-    arguments: impl IntoPyObject<'py, Target = PyTuple>,
+    arguments: impl PyCallArgs<'py>,
 ) -> PyResult<Bound<'py, PyAny>> {
     static MODULE: PyOnceLock<Py<PyModule>> = PyOnceLock::new();
     let module = MODULE.get_or_try_init(py, || py.import(module_name!("node_views")).map(Bound::unbind))?;
-    exit::call(&module.bind(py).getattr(function)?, arguments)
+    module.bind(py).getattr(function)?.call1(arguments)
 }
 
 /// Convert rows to a Python dict that also carries their signed records.
@@ -134,10 +134,10 @@ impl NodeTable {
     fn track(&self, py: Python<'_>, member: &NodeId, observation: Observation) -> PyResult<()> {
         let (method, member) = (|name| self.tracker.bind(py).getattr(name), id_text(py, member));
         match observation {
-            Observation::Gossip => exit::call(&method(intern!(py, "record_gossip"))?, (member,)),
-            Observation::Heartbeat(at) => exit::call(&method(intern!(py, "record_heartbeat"))?, (member, at.seconds())),
-            Observation::Suspicion => exit::call(&method(intern!(py, "record_suspicion"))?, (member,)),
-            Observation::Removal => exit::call(&method(intern!(py, "forget"))?, (member,)),
+            Observation::Gossip => method(intern!(py, "record_gossip"))?.call1((member,)),
+            Observation::Heartbeat(at) => method(intern!(py, "record_heartbeat"))?.call1((member, at.seconds())),
+            Observation::Suspicion => method(intern!(py, "record_suspicion"))?.call1((member,)),
+            Observation::Removal => method(intern!(py, "forget"))?.call1((member,)),
         }
         .map(drop)
     }

@@ -18,7 +18,6 @@ use crate::convert::{
     self, DictItems, NumberArgument, StatusArgument, TextArgument, random, seconds, status_text, wall_clock, wrong_type,
 };
 use crate::error::CoreResult;
-use crate::exit;
 use crate::gossip::cluster_arguments::{
     Address, PublicKeys, addresses, admission, admission_ticket, configure, tags as tags_of,
 };
@@ -311,7 +310,7 @@ impl ProductionNode {
     fn heartbeat(slf: &Bound<'_, Self>, now: Option<NumberArgument>) -> CoreResult<Option<f64>> {
         let deadline = slf.get().run(slf.py(), now, |local, now| local.run_timers(now).map(Time::seconds))?;
         if let Some(parts) = &slf.get().parts {
-            exit::call(&parts.bind(slf.py()).getattr("monitor")?, (slf,))?;
+            parts.bind(slf.py()).getattr("monitor")?.call1((slf,))?;
         }
         Ok(deadline)
     }
@@ -404,7 +403,7 @@ impl ProductionNode {
 
     fn print_membership(&self, py: Python<'_>) -> CoreResult<()> {
         let table = py.detach(|| self.table().local.lock_detached().format_membership());
-        exit::call(&py.import("builtins")?.getattr("print")?, (table,))?;
+        py.import("builtins")?.getattr("print")?.call1((table,))?;
         Ok(())
     }
 

@@ -10,7 +10,6 @@ use pyo3::types::{PyDict, PyList, PyTuple, PyType};
 use crate::arguments::{NativeObjectArgument, initialize};
 use crate::convert::{count, seed_or_random, with_rule};
 use crate::error::CoreResult;
-use crate::exit;
 use crate::gossip::metadata::NodeMetadata;
 use crate::integers;
 use crate::listed::numbers;
@@ -144,5 +143,5 @@ fn to_list<'py>(nodes: &Bound<'py, PyAny>) -> PyResult<Bound<'py, PyList>> {
         return Ok(list.clone());
     }
     let items = nodes.try_iter().map_err(|error| with_rule(error, "nodes must be an iterable", nodes))?;
-    PyList::new(nodes.py(), exit::items(items).collect::<PyResult<Vec<_>>>()?)
+    PyList::new(nodes.py(), items.collect::<PyResult<Vec<_>>>()?)
 }

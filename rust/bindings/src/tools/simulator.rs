@@ -10,7 +10,7 @@ use pyo3::types::PyDict;
 
 use crate::convert::{NumberArgument, TextArgument, wrong_type};
 use crate::error::{ArgumentError, CoreException, CoreResult};
-use crate::{exit, integers};
+use crate::integers;
 
 /// Stack size of the simulation's thread in bytes, like that of a main thread.
 const STACK_BYTES: usize = 8 << 20;
@@ -93,7 +93,7 @@ fn with_progress<R: Send>(
             let shares = &mut shares;
             let Ok(share) = py.detach(move || shares.recv()) else { break };
             result = py.check_signals().and_then(|()| {
-                progress.as_ref().map_or(Ok(()), |callable| exit::call(callable.bind(py), (share,)).map(drop))
+                progress.as_ref().map_or(Ok(()), |callable| callable.bind(py).call1((share,)).map(drop))
             });
         }
         drop(shares);
