@@ -64,7 +64,7 @@ class Result(NamedTuple):
     seconds: list[float]
     """Time of the call at each size of its scene."""
     plain_seconds: list[float]
-    """The same for its plain Python, if it has any."""
+    """Time of the equivalent plain Python at each size, if the call has an equivalent."""
 
 
 def public_classes() -> dict[str, type]:
